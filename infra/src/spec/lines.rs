@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use saphyr_parser::{Event, Parser};
+use saphyr_parser::{Event, Parser, Span};
 
 /// Longer paths are cut, because every item of a collection repeats its path. No valid path comes close.
 const MAX_PATH_BYTES: usize = 512;
@@ -32,6 +32,24 @@ enum Position {
 }
 
 impl Collection {
+    /// Returns the mapping or sequence that `event` opens, if it opens one.
+    fn opened_by(event: &Event<'_>, span: Span, path: String) -> Option<Self> {
+        match event {
+            // The event of a flow mapping spans its `{`. That of a block mapping spans no text.
+            Event::MappingStart(..) => Some(Self { path, next: Position::Key, is_flow: !span.is_empty() }),
+            Event::SequenceStart(..) => Some(Self { path, next: Position::Item(0), is_flow: false }),
+            _ => None,
+        }
+    }
+
+    /// Returns the path of the next node if that is a value in a block mapping, which is one without braces.
+    fn next_block_value_path(&self) -> Option<&str> {
+        match &self.next {
+            Position::Value { path } if !self.is_flow => Some(path),
+            _ => None,
+        }
+    }
+
     /// Returns the path of the node that `event` starts. A key and its value have the same path.
     fn advance(&mut self, event: &Event<'_>) -> String {
         // A mapping alternates between keys and values, so a key comes next unless an arm below says otherwise.
@@ -67,11 +85,10 @@ impl LineIndex {
             // The root has no parent, and keeps the empty path.
             let mut path = String::new();
             if let Some(parent) = open_collections.last_mut() {
-                if !parent.is_flow
-                    && let Position::Value { path: value_path } = &parent.next
+                if let Some(value_path) = parent.next_block_value_path()
                     && let Event::Scalar(value, ..) = &event
                 {
-                    source_texts.insert(value_path.clone(), value.to_string());
+                    source_texts.insert(value_path.to_owned(), value.to_string());
                 }
                 path = parent.advance(&event);
                 path.truncate(path.floor_char_boundary(MAX_PATH_BYTES));
@@ -79,16 +96,8 @@ impl LineIndex {
                 line_numbers.entry(path.clone()).or_insert(span.start.line());
             }
 
-            match event {
-                Event::MappingStart(..) => {
-                    // The event of a flow mapping spans its `{`. That of a block mapping spans no text.
-                    let is_flow = !span.is_empty();
-                    open_collections.push(Collection { path, next: Position::Key, is_flow });
-                }
-                Event::SequenceStart(..) => {
-                    open_collections.push(Collection { path, next: Position::Item(0), is_flow: false });
-                }
-                _ => {}
+            if let Some(collection) = Collection::opened_by(&event, span, path) {
+                open_collections.push(collection);
             }
         }
         Self { line_numbers, source_texts }

@@ -24,13 +24,20 @@ pub(super) fn check_limits(text: &str) -> Option<SpecProblem> {
         return Some(problem(line, reason, "close them, or remove the nesting"));
     }
 
-    // A text without `*` has no alias.
+    if let Some(line) = excessive_alias_line(text) {
+        let reason = format!("aliases expand to more than {MAX_EXPANDED_SIZE} bytes");
+        return Some(problem(line, reason, "use fewer aliases"));
+    }
+    None
+}
+
+/// Returns the first line that may hold an alias (`*name`), if the aliases expand the text beyond the size limit.
+fn excessive_alias_line(text: &str) -> Option<usize> {
     let first_alias_index = text.lines().position(|line| line.contains('*'))?;
     let expanded_size = Cell::new(0);
     // This pass only measures the expanded size. Its errors are ignored, because the real parse reports them.
     drop(SizeCounter(&expanded_size).deserialize(serde_yaml::Deserializer::from_str(text)));
-    let reason = format!("aliases expand to more than {MAX_EXPANDED_SIZE} bytes");
-    (expanded_size.get() > MAX_EXPANDED_SIZE).then(|| problem(first_alias_index + 1, reason, "use fewer aliases"))
+    (expanded_size.get() > MAX_EXPANDED_SIZE).then_some(first_alias_index + 1)
 }
 
 /// The greatest depth that the scanner can have in each of its states; none where it cannot be in that state.
@@ -45,42 +52,60 @@ struct ScannerDepths {
 }
 
 impl ScannerDepths {
-    /// Advances every possible scanner state by `letter`, and returns the greatest bracket depth for each state.
+    /// Returns the greatest bracket depth for each state that the scanner may be in after `letter`.
+    ///
+    /// A state either continues or is entered from plain text. `None` marks an impossible state and is less than any
+    /// depth, so `max` picks the deepest possibility.
     fn after(self, letter: char, previous: char) -> Self {
-        let Self { plain, single_quoted, double_quoted, escaped, comment, tag } = self;
-        // A quote, `#` or `!` opens a string, comment or tag only at the start of a token. Elsewhere it is part of a
-        // scalar, or a syntax error. U+FEFF is the byte order mark.
-        let may_start_token = match letter {
-            '"' | '\'' => previous.is_whitespace() || "[{,:?'\u{feff}".contains(previous),
-            _ => !previous.is_ascii_alphanumeric(),
-        };
-        let is_line_break = matches!(letter, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}');
-        let may_end_tag = letter.is_whitespace() || letter == ',';
-
-        // Each transition carries the depth of its old state. `None` is less than any depth, so `max` keeps the deepest
-        // reading that is still possible.
-        let carry_if = |depth: Option<usize>, condition: bool| if condition { depth } else { None };
-        let opened_by = |opener: char| carry_if(Some(plain), letter == opener && may_start_token);
-
-        let depth_if_still_plain = match letter {
-            '[' | '{' => plain + 1,
-            ']' | '}' => plain.saturating_sub(1),
-            _ => plain,
-        };
-        let depth_if_string_ends = carry_if(single_quoted, letter == '\'').max(carry_if(double_quoted, letter == '"'));
-        let depth_if_back_to_plain =
-            depth_if_string_ends.max(carry_if(comment, is_line_break)).max(carry_if(tag, may_end_tag));
+        let opened_by =
+            |opener: char| carry_if(Some(self.plain), letter == opener && may_start_token(letter, previous));
+        // After a backslash, any letter returns to the double-quoted string.
+        let still_double_quoted = carry_if(self.double_quoted, letter != '"' && letter != '\\').max(self.escaped);
         Self {
-            plain: depth_if_still_plain.max(depth_if_back_to_plain.unwrap_or(0)),
-            single_quoted: carry_if(single_quoted, letter != '\'').max(opened_by('\'')),
-            // After a backslash, any letter returns to the double-quoted string.
-            double_quoted: carry_if(double_quoted, letter != '"' && letter != '\\').max(escaped).max(opened_by('"')),
-            escaped: carry_if(double_quoted, letter == '\\'),
-            comment: carry_if(comment, !is_line_break).max(opened_by('#')),
-            // A comma may end a tag or be part of it, so both readings continue.
-            tag: carry_if(tag, !letter.is_whitespace()).max(opened_by('!')),
+            plain: self.plain_depth_after(letter),
+            single_quoted: carry_if(self.single_quoted, letter != '\'').max(opened_by('\'')),
+            double_quoted: still_double_quoted.max(opened_by('"')),
+            escaped: carry_if(self.double_quoted, letter == '\\'),
+            comment: carry_if(self.comment, !is_line_break(letter)).max(opened_by('#')),
+            tag: carry_if(self.tag, !letter.is_whitespace()).max(opened_by('!')),
         }
     }
+
+    /// Returns the greatest depth in plain text after `letter`, which continues that text or ends a string, comment
+    /// or tag.
+    fn plain_depth_after(&self, letter: char) -> usize {
+        let depth_if_still_plain = match letter {
+            '[' | '{' => self.plain + 1,
+            ']' | '}' => self.plain.saturating_sub(1),
+            _ => self.plain,
+        };
+        let depths_if_back_to_plain = [
+            carry_if(self.single_quoted, letter == '\''),
+            carry_if(self.double_quoted, letter == '"'),
+            carry_if(self.comment, is_line_break(letter)),
+            // A comma may end a tag or be part of it, so `after` keeps the tag state too.
+            carry_if(self.tag, letter.is_whitespace() || letter == ','),
+        ];
+        depths_if_back_to_plain.into_iter().flatten().fold(depth_if_still_plain, usize::max)
+    }
+}
+
+/// Carries a state's depth into the next state if `condition` allows that transition.
+const fn carry_if(depth: Option<usize>, condition: bool) -> Option<usize> {
+    if condition { depth } else { None }
+}
+
+/// Whether `letter` may start a token. Only there does a quote, `#` or `!` open a string, comment or tag.
+fn may_start_token(letter: char, previous: char) -> bool {
+    const BYTE_ORDER_MARK: char = '\u{feff}';
+    match letter {
+        '"' | '\'' => previous.is_whitespace() || previous == BYTE_ORDER_MARK || "[{,:?'".contains(previous),
+        _ => !previous.is_ascii_alphanumeric(),
+    }
+}
+
+const fn is_line_break(letter: char) -> bool {
+    matches!(letter, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}')
 }
 
 /// The line at which the depth may pass the limit.
@@ -90,6 +115,7 @@ impl ScannerDepths {
 fn first_too_deep_line(text: &str) -> Option<usize> {
     let mut depths = ScannerDepths::default();
     let mut line = 1;
+    // A token may begin at the start of the text, just as after a space.
     let mut previous = ' ';
     for letter in text.chars() {
         depths = depths.after(letter, previous);

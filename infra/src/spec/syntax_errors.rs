@@ -37,30 +37,30 @@ pub(super) fn is_non_ascii_space(letter: char) -> bool {
     letter.is_whitespace() && !letter.is_ascii()
 }
 
-/// Returns the duplicate key that the library reported, and both of its lines.
+/// Returns the column at which `line` sets `key`, after any indentation and list dashes.
+fn key_column(line: &str, key: &str) -> Option<usize> {
+    let column = line.find(|letter| !matches!(letter, ' ' | '-'))?;
+    let (before_colon, _) = line[column..].split_once(':')?;
+    let name = before_colon.trim().trim_matches(['"', '\'']);
+    (name == key).then_some(column)
+}
+
+/// Returns the duplicate key that the library reported, and both of its 1-based line numbers.
 fn find_duplicate_key(text: &str, reason: &str) -> Option<(String, [usize; 2])> {
     let (_, rest) = reason.split_once("duplicate entry with key \"")?;
     let key = rest.split('"').next()?;
     let lines: Vec<&str> = text.lines().collect();
 
-    // Returns the column at which a line sets this key, after any indentation and list dashes.
-    let key_column = |line: &str| {
-        let column = line.find(|letter| !matches!(letter, ' ' | '-'))?;
-        let (before_colon, _) = line[column..].split_once(':')?;
-        let name = before_colon.trim().trim_matches(['"', '\'']);
-        (name == key).then_some(column)
-    };
-
     // Two occurrences are duplicates only within one mapping: in the same column, with no shallower line between them.
     for (earlier, line) in lines.iter().enumerate() {
-        let Some(column) = key_column(line) else { continue };
+        let Some(column) = key_column(line, key) else { continue };
         for (later, line) in lines.iter().enumerate().skip(earlier + 1) {
             let indent = line.len() - line.trim_start_matches(' ').len();
             let ends_mapping = !line.trim().is_empty() && indent < column;
             if ends_mapping {
                 break;
             }
-            if key_column(line) == Some(column) {
+            if key_column(line, key) == Some(column) {
                 return Some((key.to_owned(), [earlier + 1, later + 1]));
             }
         }
@@ -73,11 +73,15 @@ pub(super) fn explain_invalid_number(text: &str) -> (String, String) {
     let without_separators: String =
         text.chars().filter(|letter| !matches!(letter, '_' | '\'' | ',') && !letter.is_whitespace()).collect();
     let leading_digits = without_separators.bytes().take_while(u8::is_ascii_digit).count();
+    let has_unit = leading_digits < without_separators.len();
+    // YAML normally reads plain digits as a string only if they are in quotes.
+    let is_quoted_number = leading_digits == text.len();
+
     let fix = if leading_digits == 0 {
         String::new()
-    } else if leading_digits < without_separators.len() {
+    } else if has_unit {
         "write the number alone, without a unit".to_owned()
-    } else if without_separators == text {
+    } else if is_quoted_number {
         format!("write {without_separators} without quotes")
     } else {
         format!("write {without_separators}")

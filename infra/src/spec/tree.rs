@@ -107,21 +107,24 @@ impl YamlReader {
         match validated {
             Ok(validated) if self.problems.is_empty() => return Ok(validated),
             Ok(_) => {}
-            Err(errors) => {
-                let has_parse_errors = !self.problems.is_empty();
-                for error in errors {
-                    // Unreadable values were replaced by defaults. That can cause false errors about the zones as a
-                    // whole, or about a key that the file does not set.
-                    let is_unset = self.lines.line(&error.path) == NO_LINE;
-                    let is_follow_up = has_parse_errors && (error.path == "zones" || is_unset);
-                    if !is_follow_up && !self.has_problem_at(&error.path) {
-                        self.add_problem(&error.path, error.reason, error.fix);
-                    }
-                }
-            }
+            Err(errors) => self.add_validation_errors(errors),
         }
         self.problems.sort_by_key(|problem| problem.line);
         Err(SpecError { problems: self.problems })
+    }
+
+    /// Adds the validation errors, except those that may only follow from a problem that is already reported.
+    fn add_validation_errors(&mut self, errors: Vec<ValidationError>) {
+        let has_parse_errors = !self.problems.is_empty();
+        for error in errors {
+            // Unreadable values were replaced by defaults. That can cause false errors about the zones as a
+            // whole, or about a key that the file does not set.
+            let is_unset = self.lines.line(&error.path) == NO_LINE;
+            let is_follow_up = has_parse_errors && (error.path == "zones" || is_unset);
+            if !is_follow_up && !self.has_problem_at(&error.path) {
+                self.add_problem(&error.path, error.reason, error.fix);
+            }
+        }
     }
 
     /// Whether an error was already reported for this path or an ancestor.
@@ -171,22 +174,25 @@ impl YamlReader {
 
         for key in map.keys() {
             let name = key.as_str().map_or_else(|| describe_type(key).to_owned(), str::to_owned);
-            if let Some(other) = other_providers.iter().find(|other| other.keys.contains(&name.as_str())) {
-                self.add_problem(&join_path(path, &name), "this key belongs to another provider", other.fix);
-            } else if name.contains(syntax_errors::is_non_ascii_space) {
-                self.add_problem(
-                    &join_path(path, &name),
-                    syntax_errors::NON_ASCII_SPACE_ERROR,
-                    syntax_errors::NON_ASCII_SPACE_FIX,
-                );
-            } else if !known.contains(&name.as_str()) {
-                let fix = closest_match(&name, known)
-                    .map_or_else(|| format!("keys: {}", known.join(", ")), |word| format!("did you mean {word}?"));
-                self.add_problem(&join_path(path, &name), "unknown key", fix);
-            }
+            self.check_key(path, &name, known, other_providers);
         }
-
         Some(YamlSection { path: path.to_owned(), map })
+    }
+
+    /// Reports the key `name` if it belongs to another provider, contains a non-ASCII space, or is not `known`.
+    fn check_key(&mut self, section_path: &str, name: &str, known: &[&str], other_providers: &[OtherProviderKeys<'_>]) {
+        let path = join_path(section_path, name);
+        if let Some(provider) = other_providers.iter().find(|provider| provider.keys.contains(&name)) {
+            self.add_problem(&path, "this key belongs to another provider", provider.fix);
+        } else if name.contains(syntax_errors::is_non_ascii_space) {
+            self.add_problem(&path, syntax_errors::NON_ASCII_SPACE_ERROR, syntax_errors::NON_ASCII_SPACE_FIX);
+        } else if !known.contains(&name) {
+            let fix = match closest_match(name, known) {
+                Some(word) => format!("did you mean {word}?"),
+                None => format!("keys: {}", known.join(", ")),
+            };
+            self.add_problem(&path, "unknown key", fix);
+        }
     }
 
     /// Returns the items of a possibly empty list, or `None` if the key is absent or not a list.
@@ -256,13 +262,16 @@ impl YamlReader {
                 return None;
             }
         };
-        let inner = YamlSection { path, map };
-        let names: Vec<String> = inner.map.keys().filter_map(|name| Some(name.as_str()?.to_owned())).collect();
-        if names.len() < inner.map.len() {
-            self.add_problem(&inner.path, "a key is not a string", "put it in quotes");
+        Some(self.string_entries(&YamlSection { path, map }))
+    }
+
+    /// Reads every entry of a section as text. An entry with an unreadable key or value is reported and left out.
+    fn string_entries(&mut self, section: &YamlSection) -> BTreeMap<String, String> {
+        let string_keys: Vec<&str> = section.map.keys().filter_map(Value::as_str).collect();
+        if string_keys.len() < section.map.len() {
+            self.add_problem(&section.path, "a key is not a string", "put it in quotes");
         }
-        let pair = |name: String| self.text(&inner, &name).map(|value| (name, value));
-        Some(names.into_iter().filter_map(pair).collect())
+        string_keys.into_iter().filter_map(|key| Some((key.to_owned(), self.text(section, key)?))).collect()
     }
 
     /// Reads a string that may be absent or null.

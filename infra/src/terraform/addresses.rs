@@ -2,6 +2,7 @@
 //!
 //! One resource may map to several: Terraform models a role's policies and a bucket's settings separately. The ids are
 //! those of the provider hashicorp/aws 5.100. Kinds that it cannot import are listed with the reason.
+//! A `role` parameter is the name that distinguishes a resource from others of its kind, such as `public` or `a1`.
 
 use std::collections::BTreeMap;
 
@@ -133,20 +134,21 @@ pub(super) fn is_in_state(address: &str, state_contains: impl Fn(&str) -> bool) 
 /// Returns the Terraform resources for a desired resource: the main one first, then its parts.
 #[must_use]
 pub fn terraform_addresses(resource: &DesiredResource) -> Vec<TerraformAddress> {
-    let (address, import) = main_address(&resource.key.role, &resource.spec);
+    let address = main_address(&resource.key.role, &resource.spec);
+    let import = main_import_format(&resource.spec);
     let parts = part_addresses(resource);
     let all = std::iter::once((address, import)).chain(parts);
     all.map(|(address, import)| TerraformAddress { key: resource.key.clone(), address, import }).collect()
 }
 
-/// Returns the address and import id format of the resource itself, without the parts that Terraform models separately.
-fn main_address(role: &str, spec: &Spec) -> (String, ImportIdFormat) {
+/// Returns the address of the resource itself, without the parts that Terraform models separately.
+fn main_address(role: &str, spec: &Spec) -> String {
     let vpc = |rest: &str| format!("module.vpc.{rest}");
     let alb = |rest: &str| format!("module.alb[\"main\"].{rest}");
     let nodes = |rest: &str| format!("module.nodes.{rest}");
     let groups = |rest: &str| format!("module.security_groups.{rest}");
 
-    let address = match spec {
+    match spec {
         Spec::Vpc(_) => vpc("aws_vpc.main[0]"),
         Spec::InternetGateway(_) => vpc("aws_internet_gateway.main[0]"),
         Spec::Subnet(_) => vpc(&zonal_address("aws_subnet", role)),
@@ -188,25 +190,29 @@ fn main_address(role: &str, spec: &Spec) -> (String, ImportIdFormat) {
         Spec::Parameter(_) => nodes(&keyed_address("aws_ssm_parameter.secret", role)),
         Spec::Volume(_) => nodes(&keyed_address("aws_ebs_volume.data", role)),
         Spec::Instance(_) => nodes(&keyed_address("aws_instance.node", role)),
-        Spec::Route(_) => return (route_address(role), ImportIdFormat::Route),
-        Spec::RouteTableAssociation(_) => {
-            return (vpc(&zonal_address("aws_route_table_association", role)), ImportIdFormat::TableAssociation);
-        }
-        Spec::NetworkAclAssociation(_) => {
-            return (zonal_address("module.nacls.aws_network_acl_association", role), ImportIdFormat::AclAssociation);
-        }
-        Spec::NetworkAclEntry(_) => {
-            return (keyed_address("module.nacls.aws_network_acl_rule.main", role), ImportIdFormat::Entry);
-        }
-        Spec::VolumeAttachment(_) => {
-            return (nodes(&keyed_address("aws_volume_attachment.data", role)), ImportIdFormat::Attachment);
-        }
+        Spec::Route(_) => route_address(role),
+        Spec::RouteTableAssociation(_) => vpc(&zonal_address("aws_route_table_association", role)),
+        Spec::NetworkAclAssociation(_) => zonal_address("module.nacls.aws_network_acl_association", role),
+        Spec::NetworkAclEntry(_) => keyed_address("module.nacls.aws_network_acl_rule.main", role),
+        Spec::VolumeAttachment(_) => nodes(&keyed_address("aws_volume_attachment.data", role)),
         Spec::TargetRegistration(_) => {
             let node = role_segment(role, 1);
-            return (nodes(&keyed_address("aws_lb_target_group_attachment.node", node)), ImportIdFormat::Never);
+            nodes(&keyed_address("aws_lb_target_group_attachment.node", node))
         }
-    };
-    (address, ImportIdFormat::Id)
+    }
+}
+
+/// Returns the format of the id that imports a resource to its [`main_address`].
+const fn main_import_format(spec: &Spec) -> ImportIdFormat {
+    match spec {
+        Spec::Route(_) => ImportIdFormat::Route,
+        Spec::RouteTableAssociation(_) => ImportIdFormat::TableAssociation,
+        Spec::NetworkAclAssociation(_) => ImportIdFormat::AclAssociation,
+        Spec::NetworkAclEntry(_) => ImportIdFormat::Entry,
+        Spec::VolumeAttachment(_) => ImportIdFormat::Attachment,
+        Spec::TargetRegistration(_) => ImportIdFormat::Never,
+        _ => ImportIdFormat::Id,
+    }
 }
 
 /// Returns the parts of a resource that Terraform models as separate resources.
@@ -214,23 +220,8 @@ fn part_addresses(resource: &DesiredResource) -> Vec<(String, ImportIdFormat)> {
     let role = resource.key.role.as_str();
     match &resource.spec {
         Spec::Role(spec) => {
-            let policy_resource = format!("{}.aws_iam_role_policy.{}", role_module(role), role_to_resource_name(role));
-            // The flow log role has only one policy, which Terraform addresses by index instead of by name.
-            let address = |policy: &str| {
-                if role == FLOW_LOGS_ROLE {
-                    format!("{policy_resource}[0]")
-                } else {
-                    keyed_address(&policy_resource, policy)
-                }
-            };
-            let managed_policies = spec.managed_policies.iter().map(|arn| {
-                (
-                    keyed_address("module.nodes.aws_iam_role_policy_attachment.extra", arn),
-                    ImportIdFormat::ManagedPolicy(arn.clone()),
-                )
-            });
-            let inline_policies =
-                spec.policies.keys().map(|policy| (address(policy), ImportIdFormat::Policy(policy.clone())));
+            let inline_policies = spec.policies.keys().map(|name| inline_policy_part(role, name));
+            let managed_policies = spec.managed_policies.iter().map(|arn| managed_policy_part(arn));
             inline_policies.chain(managed_policies).collect()
         }
         Spec::LoadBalancer(balancer) => {
@@ -257,10 +248,23 @@ fn bucket_address(resource_type: &str, role: &str) -> String {
     format!("module.nodes.{resource_type}.{role}{index}")
 }
 
+fn inline_policy_part(role: &str, policy: &str) -> (String, ImportIdFormat) {
+    let resource = format!("{}.aws_iam_role_policy.{}", role_module(role), role_to_resource_name(role));
+    // The flow log role has only one policy, which Terraform addresses by index instead of by name.
+    let address = if role == FLOW_LOGS_ROLE { format!("{resource}[0]") } else { keyed_address(&resource, policy) };
+    (address, ImportIdFormat::Policy(policy.to_owned()))
+}
+
+fn managed_policy_part(arn: &str) -> (String, ImportIdFormat) {
+    let address = keyed_address("module.nodes.aws_iam_role_policy_attachment.extra", arn);
+    (address, ImportIdFormat::ManagedPolicy(arn.to_owned()))
+}
+
+/// Returns an alarm's address. The alerts module has one submodule for each thing that alarms watch.
 fn alarm_address(role: &str, alarm: &Alarm) -> String {
-    // The alarm of a node or its instance has a role such as `a1-reboot`.
+    // The alarm of a node or its instance has a role such as `a1-reboot`. Other alarms use their whole role.
     let (node, name) = role.split_once('-').unwrap_or_default();
-    let (module, key) = match alarm.watched {
+    let (submodule, alarm_name) = match alarm.watched {
         // An alarm that watches no AWS resource is about the whole cluster, unless its dimensions select a node.
         None if alarm.dimensions.is_empty() => ("cluster".to_owned(), role),
         None => (keyed_address("node", node), name),
@@ -268,7 +272,7 @@ fn alarm_address(role: &str, alarm: &Alarm) -> String {
         Some((Kind::Certificate, _)) => ("certificate".to_owned(), role),
         Some(_) => (keyed_address("instance", node), name),
     };
-    keyed_address(&format!("{ALERTS_MODULE}.module.{module}.aws_cloudwatch_metric_alarm.main"), key)
+    keyed_address(&format!("{ALERTS_MODULE}.module.{submodule}.aws_cloudwatch_metric_alarm.main"), alarm_name)
 }
 
 fn role_module(role: &str) -> &'static str {
@@ -292,13 +296,15 @@ fn zonal_address(resource: &str, role: &str) -> String {
 
 /// Returns a route's address. Private default routes are in the NAT module, and all others in the VPC module.
 fn route_address(role: &str) -> String {
+    const DEFAULT_ROUTE: &str = "0.0.0.0/0";
+
     // The role is `public/DESTINATION` or `private-ZONE/DESTINATION`.
     let (table, destination) = role.split_once('/').unwrap_or((role, ""));
     let private_zone = table.split_once('-').map(|(_, zone)| zone);
     match (private_zone, destination) {
-        (None, "0.0.0.0/0") => "module.vpc.aws_route.public[0]".to_owned(),
+        (None, DEFAULT_ROUTE) => "module.vpc.aws_route.public[0]".to_owned(),
         (None, other_network) => keyed_address("module.vpc.aws_route.joined_public", other_network),
-        (Some(_), "0.0.0.0/0") => zonal_address("module.nat.aws_route", table),
+        (Some(_), DEFAULT_ROUTE) => zonal_address("module.nat.aws_route", table),
         (Some(zone), other_network) => {
             keyed_address("module.vpc.aws_route.joined_private", &format!("{zone}/{other_network}"))
         }

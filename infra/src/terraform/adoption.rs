@@ -103,7 +103,8 @@ pub fn plan_move_to_kvctl(inputs: &AdoptionInputs<'_>) -> Result<Vec<Step>, Adop
     Ok(steps)
 }
 
-/// The plan that makes kvctl the manager, if nothing else differs.
+/// Returns the plan that sets every `ManagedBy` tag to kvctl. Refuses if Terraform's state is locked, or the cluster is
+/// unreadable, absent, managed by a third tool, or differs from its specification in more than that tag.
 fn plan_retagging(inputs: &AdoptionInputs<'_>) -> Result<Plan, AdoptionRefusal> {
     if let Some(lock) = inputs.lock {
         return Err(AdoptionRefusal::Locked(Box::new(lock.clone())));
@@ -127,16 +128,17 @@ fn plan_retagging(inputs: &AdoptionInputs<'_>) -> Result<Plan, AdoptionRefusal> 
     }
 
     mismatches.extend(plan.steps.iter().filter(|step| !changes_only_manager_tag(step)).map(describe_step));
-    if mismatches.is_empty() {
-        return Ok(plan);
-    }
+    if mismatches.is_empty() { Ok(plan) } else { Err(AdoptionRefusal::NotWhole(truncate_mismatches(mismatches))) }
+}
 
+/// Replaces the mismatches beyond the reporting limit with their count.
+fn truncate_mismatches(mut mismatches: Vec<String>) -> Vec<String> {
     let more = mismatches.len().saturating_sub(MAX_REPORTED_DIFFERENCES);
     mismatches.truncate(MAX_REPORTED_DIFFERENCES);
     if more > 0 {
         mismatches.push(format!("and {more} more"));
     }
-    Err(AdoptionRefusal::NotWhole(mismatches))
+    mismatches
 }
 
 /// Whether `cluster down` retains this resource.
@@ -151,6 +153,8 @@ fn changes_only_manager_tag(step: &Planned) -> bool {
     }
 }
 
+/// Describes how a step's resource deviates from the specification. The `ManagedBy` tag is omitted,
+/// because the move is expected to change it.
 fn describe_step(step: &Planned) -> String {
     let what = match &step.action {
         StepAction::Create { .. } => "is missing".to_owned(),
@@ -166,17 +170,17 @@ fn describe_step(step: &Planned) -> String {
 
 /// Moves the VPC's retagging to the end. Until then, commands that read its tag still see Terraform as the manager.
 fn order_vpc_last(mut plan: Plan) -> Plan {
-    let (mut vpc_steps, mut steps): (Vec<Planned>, Vec<Planned>) =
+    let (mut vpc_steps, mut other_steps): (Vec<Planned>, Vec<Planned>) =
         plan.steps.into_iter().partition(|step| step.key.kind == Kind::Vpc);
     // `after` holds the indexes of the steps to wait for. Only the VPC's tag update waits, for all the others.
-    for step in &mut steps {
+    for step in &mut other_steps {
         step.after.clear();
     }
     for step in &mut vpc_steps {
-        step.after = (0..steps.len()).collect();
+        step.after = (0..other_steps.len()).collect();
     }
-    steps.append(&mut vpc_steps);
-    plan.steps = steps;
+    plan.steps = other_steps;
+    plan.steps.append(&mut vpc_steps);
     plan
 }
 

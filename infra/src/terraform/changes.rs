@@ -200,8 +200,31 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
 
     let actions = value.pointer("/change/actions").and_then(Value::as_array)?;
     let actions: Vec<&str> = actions.iter().filter_map(Value::as_str).collect();
-    let is_import = value.pointer("/change/importing").is_some_and(|importing| !importing.is_null());
-    let action = match actions.as_slice() {
+    let action = classify_actions(value, &actions)?;
+
+    let text = |name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let kind = text("type");
+    let is_destroyed = matches!(action, ChangeAction::Delete | ChangeAction::Replace);
+    let is_tainted = text("action_reason") == "replace_because_tainted";
+    let creates_successor_first = actions == ["create", "delete"];
+    let replace_paths = value.pointer("/change/replace_paths").and_then(Value::as_array);
+    Some(TerraformResourceChange {
+        address: text("address"),
+        name: first_attribute(value, &["tags/Name", "name", "bucket", "id"]).unwrap_or_default().to_owned(),
+        is_unnamed: first_attribute(value, &["tags/Name", "name", "bucket"]).is_none(),
+        destructive: is_destroyed && STATEFUL_TYPES.contains(&kind.as_str()),
+        disruptive: is_destroyed && DISRUPTIVE_TYPES.contains(&kind.as_str()),
+        deed: action,
+        duplicates_tainted: is_tainted && creates_successor_first,
+        because: replace_paths.into_iter().flatten().filter_map(first_path_segment).collect(),
+        kind,
+    })
+}
+
+/// Reduces the `actions` of a `resource_changes` entry to one. Returns `None` if the entry has nothing to do.
+fn classify_actions(entry: &Value, actions: &[&str]) -> Option<ChangeAction> {
+    let is_import = entry.pointer("/change/importing").is_some_and(|importing| !importing.is_null());
+    Some(match actions {
         [] | ["no-op" | "read"] if is_import => ChangeAction::Import,
         [] | ["no-op" | "read"] => return None,
         ["create"] => ChangeAction::Create,
@@ -211,22 +234,6 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
         ["forget"] => ChangeAction::Forget,
         // A replacement is a `delete` and a `create` in either order. Unknown actions count as one too.
         _ => ChangeAction::Replace,
-    };
-
-    let text = |name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let kind = text("type");
-    let is_destroyed = matches!(action, ChangeAction::Delete | ChangeAction::Replace);
-    let replace_paths = value.pointer("/change/replace_paths").and_then(Value::as_array);
-    Some(TerraformResourceChange {
-        address: text("address"),
-        name: first_attribute(value, &["tags/Name", "name", "bucket", "id"]).unwrap_or_default().to_owned(),
-        is_unnamed: first_attribute(value, &["tags/Name", "name", "bucket"]).is_none(),
-        destructive: is_destroyed && STATEFUL_TYPES.contains(&kind.as_str()),
-        disruptive: is_destroyed && DISRUPTIVE_TYPES.contains(&kind.as_str()),
-        deed: action,
-        duplicates_tainted: actions == ["create", "delete"] && text("action_reason") == "replace_because_tainted",
-        because: replace_paths.into_iter().flatten().filter_map(first_path_segment).collect(),
-        kind,
     })
 }
 

@@ -11,8 +11,8 @@ use crate::observed::ResourceStatus;
 use crate::plan::ResourceComparison;
 use crate::resource::Spec;
 
-/// Returns the address and import id of each kept resource that the state lacks, and of its parts that are known to
-/// exist.
+/// Returns the address and import id of each desired resource that is ready or pending in AWS, but whose address is not
+/// in `state`. This includes the existing parts that Terraform models separately, such as a role's policies.
 #[must_use]
 pub fn find_orphans(compared: &ResourceComparison<'_>, state: &[String]) -> Vec<(String, String)> {
     let in_state: BTreeSet<&str> = state.iter().map(String::as_str).collect();
@@ -20,7 +20,8 @@ pub fn find_orphans(compared: &ResourceComparison<'_>, state: &[String]) -> Vec<
     let no_acl_associations = AclAssociationIds::new();
     let mut orphans = Vec::new();
     for kept in compared.kept.values() {
-        if !matches!(kept.found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. }) {
+        let is_live = matches!(kept.found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. });
+        if !is_live {
             continue;
         }
         for target in terraform_addresses(kept.resource) {

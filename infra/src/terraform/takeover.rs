@@ -209,7 +209,18 @@ struct AttributeChange<'a> {
     unknown_mask: &'a Value,
 }
 
-impl<'a> AttributeChange<'a> {
+impl AttributeChange<'_> {
+    /// Returns the change of the value under an object key or array index.
+    fn child(self, key: &str) -> Self {
+        // A mask of `true` means that the whole value, and thus every child, is known only after the apply.
+        let is_all_unknown = self.unknown_mask == &Value::Bool(true);
+        Self {
+            before: child_value(self.before, key),
+            after: child_value(self.after, key),
+            unknown_mask: if is_all_unknown { self.unknown_mask } else { child_value(self.unknown_mask, key) },
+        }
+    }
+
     /// Adds the paths of all harmful differences at or below `path` to `harmful_paths`. `manager` is the new value of
     /// the `ManagedBy` tag.
     fn collect_differences(
@@ -219,12 +230,12 @@ impl<'a> AttributeChange<'a> {
         path: &mut Vec<String>,
         harmful_paths: &mut BTreeSet<String>,
     ) {
-        // The mask marks the values that are known only after the apply. A mask of `true` covers all children.
-        let is_unchanged = self.before == self.after && is_blank(self.unknown_mask);
-        if is_unchanged {
+        let is_known_before_apply = is_blank(self.unknown_mask);
+        if is_known_before_apply && self.before == self.after {
             return;
         }
-        if self.is_harmless(resource_type, manager, &path.iter().map(String::as_str).collect::<Vec<_>>()) {
+        let segments: Vec<&str> = path.iter().map(String::as_str).collect();
+        if self.is_harmless(resource_type, manager, &segments) {
             return;
         }
 
@@ -236,16 +247,7 @@ impl<'a> AttributeChange<'a> {
         }
 
         for key in child_keys(&[self.before, self.after, self.unknown_mask]) {
-            let child = |value: &'a Value| child_value(value, &key);
-            let change = AttributeChange {
-                before: child(self.before),
-                after: child(self.after),
-                unknown_mask: if self.unknown_mask == &Value::Bool(true) {
-                    self.unknown_mask
-                } else {
-                    child(self.unknown_mask)
-                },
-            };
+            let change = self.child(&key);
             path.push(key);
             change.collect_differences(resource_type, manager, path, harmful_paths);
             path.pop();

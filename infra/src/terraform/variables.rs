@@ -100,8 +100,13 @@ pub fn build_variables(network: &Network, files: &TerraformInputs) -> Value {
     variables["request_certificate"] = json!(network.requests_certificate());
     variables["node_policies"] = json!(draft.node_policies);
     variables["session_kms_key"] = json!(draft.session_kms_key);
+    add_optional_variables(&mut variables, network);
+    variables
+}
 
-    // The remaining variables are omitted when unset, so that Terraform's defaults apply.
+/// Adds the variables that are omitted when unset, so that Terraform's defaults apply.
+fn add_optional_variables(variables: &mut Value, network: &Network) {
+    let draft = network.draft();
     if let Some(days) = draft.backup_days {
         variables["backup_days"] = json!(days);
     }
@@ -118,7 +123,6 @@ pub fn build_variables(network: &Network, files: &TerraformInputs) -> Value {
             variables[name] = json!(value);
         }
     }
-    variables
 }
 
 fn zone_variables(network: &Network) -> BTreeMap<&str, Value> {

@@ -1,10 +1,15 @@
 //! Changes the layout of a running cluster. A zone keeps its addresses when other zones are added or removed.
 //!
+//! A zone's address slot selects its loopback addresses: slot 0 has `127.0.1.x`, slot 1 has `127.0.2.x`, and so on.
 //! This module does no I/O, and does not decide the order in which nodes start, receive data or leave.
 
 use std::collections::BTreeSet;
 
 use super::{LocalSpec, layout};
+
+fn lowest_free_slot(taken: &BTreeSet<usize>) -> usize {
+    (0..taken.len()).find(|slot| !taken.contains(slot)).unwrap_or(taken.len())
+}
 
 impl LocalSpec {
     /// Returns the 0-based address slot of the zone at `index`.
@@ -31,10 +36,8 @@ impl LocalSpec {
         // `places` stores the address slots, which the loop reassigns.
         self.places.clear();
         for index in 0..self.zones.len() {
-            let current_slot = self.zones.get(index).and_then(|zone| current.address_slot_of(&zone.name));
-            // The range is unbounded, so the search always succeeds.
-            let lowest_free_slot = || (0..).find(|slot| !taken.contains(slot)).unwrap_or(index);
-            let slot = current_slot.unwrap_or_else(lowest_free_slot);
+            let current_slot = current.address_slot_of(&self.zones[index].name);
+            let slot = current_slot.unwrap_or_else(|| lowest_free_slot(&taken));
             taken.insert(slot);
             self.set_address_slot(index, slot);
         }
@@ -42,6 +45,7 @@ impl LocalSpec {
     }
 
     /// Returns the transitional layout with the nodes of both drafts. `next` must come from [`LocalSpec::after`].
+    /// Ports, engine and certificates are already those of `next`, while replicas and partitions stay as they are.
     #[must_use]
     pub fn with(&self, next: &Self) -> Self {
         let mut combined = Self {
@@ -53,8 +57,8 @@ impl LocalSpec {
         };
 
         for (index, zone) in next.zones.iter().enumerate() {
-            if let Some(known) = combined.zones.iter_mut().find(|known| known.name == zone.name) {
-                known.nodes = known.nodes.max(zone.nodes);
+            if let Some(existing_zone) = combined.zones.iter_mut().find(|other| other.name == zone.name) {
+                existing_zone.nodes = existing_zone.nodes.max(zone.nodes);
                 continue;
             }
             combined.zones.push(zone.clone());

@@ -142,6 +142,7 @@ pub(crate) fn node_name(zone: &str, ordinal: usize) -> String {
     format!("{zone}{}{ordinal}", if ends_in_digit { "-" } else { "" })
 }
 
+/// Builds the node with the 1-based number `ordinal` in `zone`. Its address is `127.0.<slot + 1>.<ordinal>`.
 pub(super) fn build_node(
     zone: &ZoneName,
     slot: usize,

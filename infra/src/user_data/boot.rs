@@ -57,7 +57,8 @@ impl BootState {
     pub fn of_console(log: &str) -> Self {
         let lines = last_run_lines(log);
         // Completion overrides an earlier failure, because release 0.2.0 logs a failed node exporter and carries on.
-        if lines.iter().filter_map(|line| parse_log_message(line)).any(|message| message.starts_with("done:")) {
+        let mut messages = lines.iter().filter_map(|line| parse_log_message(line));
+        if messages.any(|message| message.starts_with("done:")) {
             return Self::Done;
         }
 
@@ -65,16 +66,20 @@ impl BootState {
         let mut step = FIRST_STEP;
         for (index, line) in lines.iter().enumerate() {
             let Some(message) = parse_log_message(line) else { continue };
-            if let Some((_, reason)) = message.strip_prefix("FAILED").and_then(|rest| rest.split_once(": ")) {
+            if let Some(failure) = message.strip_prefix("FAILED")
+                && let Some((_, reason)) = failure.split_once(": ")
+            {
                 return Self::Failed(build_boot_failure(step, reason, &lines[..=index]));
             }
-            step = message.strip_prefix("step: ").unwrap_or(step);
+            if let Some(next_step) = message.strip_prefix("step: ") {
+                step = next_step;
+            }
             boot = Self::Running { step: step.to_owned() };
         }
         boot
     }
 
-    /// Reads the log file together with the state of the instance.
+    /// Derives the state from the log file and from `activity`, which is what the script is observed to be doing now.
     #[must_use]
     pub fn of_instance(activity: ScriptActivity, log: &str) -> Self {
         const INTERRUPTED: &str = "the script was interrupted, for example by a reboot";
@@ -84,7 +89,7 @@ impl BootState {
         match (activity, logged_progress) {
             (ScriptActivity::Serving, _) | (_, Self::Done) => Self::Done,
             (ScriptActivity::Running, running @ Self::Running { .. }) => running,
-            // The failure in the log may be that of the previous run.
+            // The current run may have logged nothing yet, so a logged failure may be that of the previous run.
             (ScriptActivity::Running, _) => Self::Running { step: FIRST_STEP.to_owned() },
             (ScriptActivity::Starting, _) => Self::NotStarted,
             (ScriptActivity::Idle, failed @ Self::Failed(_)) => failed,

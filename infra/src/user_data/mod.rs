@@ -75,6 +75,12 @@ pub fn render(network: &Network, node: &AwsNode, inputs: &DesiredInputs) -> Stri
     ScriptSettings::of(network, node, inputs).script()
 }
 
+/// Shortens the loader, because EC2 limits the size of user data. `terraform/nodes/script.tf` strips the same lines.
+fn loader_without_comments() -> String {
+    let is_comment = |line: &str| line.trim_start_matches(' ').starts_with('#');
+    LOADER.split_inclusive('\n').filter(|line| !is_comment(line)).collect()
+}
+
 impl ScriptSettings {
     fn of(network: &Network, node: &AwsNode, inputs: &DesiredInputs) -> Self {
         let ports = network.ports();
@@ -121,9 +127,7 @@ impl ScriptSettings {
         ];
         let head =
             format!("#!/bin/bash\n# Makes this machine node {} of {}; written by kvctl.\n", self.node, self.cluster);
-        // Strip comment lines, because EC2 limits the size. `terraform/nodes/script.tf` strips the same lines.
-        let loader = LOADER.split_inclusive('\n').filter(|line| !line.trim_start_matches(' ').starts_with('#'));
-        [head, shell::assignments(&settings), "\n".to_owned(), loader.collect()].concat()
+        [head, shell::assignments(&settings), "\n".to_owned(), loader_without_comments()].concat()
     }
 }
 

@@ -47,6 +47,7 @@ enum JobTimers {
     AllStopped,
 }
 
+/// Renders the shell variables of the backup and metrics jobs, and those of Prometheus if the cluster runs it.
 fn job_settings(network: &Network, account: &str, digests: &JobDigests) -> String {
     let mut settings = timer_settings(network, account, digests, JobTimers::AsConfigured);
     if network.has_prometheus() {

@@ -28,6 +28,11 @@ pub fn is_further_part(first: &str, name: &str) -> bool {
     number.is_some_and(|number| !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit()))
 }
 
+/// Returns the digest by which a continuation comment identifies `part`.
+fn short_digest(part: &str) -> String {
+    hex::encode(&Sha256::digest(part.as_bytes())[..DIGEST_BYTES])
+}
+
 /// Splits a list into parameter values. `first` is the first parameter's path relative to the cluster.
 #[must_use]
 pub fn split_into_parameters(first: &str, list: &str) -> Vec<String> {
@@ -52,8 +57,7 @@ pub fn split_into_parameters(first: &str, list: &str) -> Vec<String> {
 
     // A part's digest covers its own continuation comment, so the comments are added from last to first.
     for index in (1..parts.len()).rev() {
-        let digest = Sha256::digest(parts[index].as_bytes());
-        let digest = hex::encode(&digest[..DIGEST_BYTES]);
+        let digest = short_digest(&parts[index]);
         let next = part_name(first, index);
         parts[index - 1].push_str(&format!("\n{CONTINUATION_PREFIX}{next} {digest}"));
     }
@@ -72,13 +76,14 @@ pub(crate) fn join_parts(parts: &[String]) -> Option<String> {
     let last = parts.last().filter(|last| !is_continued(last))?;
     let mut list = String::new();
     for (part, next) in parts.iter().zip(&parts[1..]) {
-        // Each part ends with the digest of the next one. If that suffix differs, the parts are of different versions.
-        let digest = hex::encode(&Sha256::digest(next.as_bytes())[..DIGEST_BYTES]);
-        let (tokens, _next_name) = part.strip_suffix(&digest)?.rsplit_once(CONTINUATION_PREFIX)?;
+        let without_digest = part.strip_suffix(&short_digest(next))?;
+        let (tokens, _next_name) = without_digest.rsplit_once(CONTINUATION_PREFIX)?;
         list.push_str(tokens);
     }
-    // Splitting drops the final newline, except from a list that fits one parameter.
-    Some(if list.is_empty() { last.clone() } else { format!("{list}{last}\n") })
+
+    // Splitting drops the list's final newline, so it is restored here.
+    let was_split = !list.is_empty();
+    Some(if was_split { format!("{list}{last}\n") } else { last.clone() })
 }
 
 // Names of release 0.3.0.

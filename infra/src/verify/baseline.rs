@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::exposure::coverage::BaselineGrants;
-use super::finding::{FindingAcceptance, FindingStatus, VerifyReport};
+use super::finding::{Finding, FindingAcceptance, FindingStatus, VerifyReport};
 use super::waive;
 
 /// The version of a file that has only fingerprints.
@@ -75,6 +75,7 @@ impl Baseline {
         }
 
         let fingerprints = recorded.map(|finding| finding.fingerprint.clone()).collect();
+        // A baseline without packets keeps the older format, which earlier releases can read.
         let format = if packets.is_empty() { FORMAT } else { FORMAT_WITH_PACKETS };
         Self { format, taken: taken.to_owned(), fingerprints, packets }
     }
@@ -109,28 +110,42 @@ impl Baseline {
     }
 }
 
-/// Marks the findings in the baseline as accepted. Findings that are already accepted are unchanged.
+/// Returns whether the baseline covers `finding`, and adds the entries that it matches to `used_fingerprints`.
+///
+/// A finding about traffic can grow to more packets under the same fingerprint, so a listed fingerprint is not enough.
+/// The `grants`, which are the sets of packets that the baseline recorded, are applied to it and must cover it.
+fn match_finding(
+    finding: &mut Finding,
+    baseline: &Baseline,
+    grants: &BaselineGrants<'_>,
+    used_fingerprints: &mut BTreeSet<String>,
+) -> bool {
+    let is_listed = baseline.fingerprints.contains(&finding.fingerprint);
+    if is_listed {
+        used_fingerprints.insert(finding.fingerprint.clone());
+    }
+
+    let mut is_known = is_listed && finding.traffic.is_none();
+    for (fingerprint, grant) in grants.matching(finding) {
+        let effect = grant.apply(finding);
+        if effect.is_used {
+            used_fingerprints.insert((*fingerprint).to_owned());
+        }
+        is_known |= effect.accepts;
+    }
+    is_known
+}
+
+/// Marks the findings that the baseline covers as accepted, and lists its stale entries, which match no finding.
+/// Findings that are already accepted keep their acceptance, and a baseline never accepts an expired waiver.
 #[must_use]
 pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison {
     let mut compared = BaselineComparison { report, known: 0, stale: Vec::new() };
     let grants = BaselineGrants::of(&baseline.fingerprints, &baseline.packets);
-    let mut still_used = BTreeSet::new();
+    let mut used_fingerprints = BTreeSet::new();
 
     for finding in compared.report.findings.iter_mut().filter(|finding| finding.status == FindingStatus::Fail) {
-        let listed_fingerprint = baseline.fingerprints.get(&finding.fingerprint);
-        still_used.extend(listed_fingerprint.cloned());
-
-        // A finding about traffic can grow to more packets under the same fingerprint. It is known only if the
-        // baseline's grants, the sets of packets that it recorded, cover it.
-        let mut is_known = listed_fingerprint.is_some() && finding.traffic.is_none();
-        for (fingerprint, grant) in grants.matching(finding) {
-            let effect = grant.apply(finding);
-            if effect.is_used {
-                still_used.insert((*fingerprint).to_owned());
-            }
-            is_known |= effect.accepts;
-        }
-
+        let is_known = match_finding(finding, baseline, &grants, &mut used_fingerprints);
         let is_expired_waiver = finding.id == waive::EXPIRED.id;
         if is_known && finding.accepted.is_none() && !is_expired_waiver {
             let reason = format!("known since {}", baseline.taken);
@@ -144,7 +159,7 @@ pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison 
         let check = fingerprint.split('/').next().unwrap_or_default();
         compared.report.is_conclusive(check)
     };
-    compared.stale = baseline.fingerprints.difference(&still_used).filter(was_checked).cloned().collect();
+    compared.stale = baseline.fingerprints.difference(&used_fingerprints).filter(was_checked).cloned().collect();
 
     compared.report.sort_and_update_verdict();
     compared

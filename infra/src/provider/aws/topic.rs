@@ -60,6 +60,7 @@ fn to_sdk_tags(tags: &Tags) -> Vec<Tag> {
     tags.iter().filter_map(|(key, value)| Tag::builder().key(key).value(value).build().ok()).collect()
 }
 
+/// Returns the cluster's topic with the subscription that its tag records, or nothing if the topic does not exist.
 pub(super) async fn observe(
     clients: &AwsClients,
     scope: &ObservationScope<'_>,
@@ -86,6 +87,7 @@ pub(super) async fn find(cx: ResourceContext<'_>, _spec: &Topic) -> Result<Vec<S
 }
 
 /// Replaces the subscription. The tag changes last, so that an interrupted run still knows the old address.
+/// `changes` is `None` for a topic that was just created, which only needs to be subscribed to.
 pub(super) async fn configure(
     cx: ResourceContext<'_>,
     id: &str,
@@ -99,20 +101,21 @@ pub(super) async fn configure(
         clients.call("sns:Subscribe", CallEffect::Idempotent, call.send()).await?;
     }
 
-    // A tag records the subscribed address, so different tags may mean that an old address must be unsubscribed.
-    if tags_differ(changes) {
-        let old_tags = read_tags(clients, id).await?.unwrap_or_default();
-        if let Some(old) = find_subscription(clients, id, &old_tags).await?
-            && old.endpoint != spec.email
-            && let Some(arn) = confirmed_arn(&old)
-        {
-            clients
-                .call("sns:Unsubscribe", CallEffect::Idempotent, sns.unsubscribe().subscription_arn(arn).send())
-                .await?;
-        }
-        let call = sns.tag_resource().resource_arn(id).set_tags(Some(to_sdk_tags(&cx.resource.tags)));
-        clients.call("sns:TagResource", CallEffect::Idempotent, call.send()).await?;
+    // A tag records the subscribed address, so with unchanged tags there is no old address to unsubscribe.
+    if !tags_differ(changes) {
+        return Ok(());
     }
+    let old_tags = read_tags(clients, id).await?.unwrap_or_default();
+    if let Some(old_subscription) = find_subscription(clients, id, &old_tags).await?
+        && old_subscription.endpoint != spec.email
+        && let Some(arn) = confirmed_arn(&old_subscription)
+    {
+        let call = sns.unsubscribe().subscription_arn(arn);
+        clients.call("sns:Unsubscribe", CallEffect::Idempotent, call.send()).await?;
+    }
+
+    let call = sns.tag_resource().resource_arn(id).set_tags(Some(to_sdk_tags(&cx.resource.tags)));
+    clients.call("sns:TagResource", CallEffect::Idempotent, call.send()).await?;
     Ok(())
 }
 

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    HOSTS_PROVIDER_HINT, OtherProviderKeys, YamlReader, YamlSection, hosts, local, other_provider_keys, read_engine,
-    read_ports,
+    HOSTS_PROVIDER_HINT, OtherProviderKeys, YamlItem, YamlReader, YamlSection, hosts, local, other_provider_keys,
+    read_engine, read_ports,
 };
 use crate::network::{
     AwsZoneSpec, DeniedSpec, ExceptionSpec, ExistingResources, ExistingZone, NetworkSpec, RouteSpec, RuleSpec,
@@ -73,17 +73,23 @@ const EXCEPTION_KEYS: [&str; 4] = ["from", "to", "protocol", "ports"];
 const REQUIRED_DENIED_KEYS: [&str; 3] = ["from", "to", "reason"];
 const WAIVER_KEYS: [&str; 4] = ["check", "resource", "reason", "until"];
 
-pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResources) {
+/// Reads the top-level mapping. A key that only another provider accepts is reported with the first matching hint.
+fn read_root(reader: &mut YamlReader) -> Option<YamlSection> {
     let local_keys = other_provider_keys(&KEYS, &local::KEYS);
     let hosts_keys = other_provider_keys(&[&KEYS[..], &local_keys].concat(), &hosts::KEYS);
     let naming_hint = "a cluster in AWS takes its name from project and environment";
     let certificate_hint = "in AWS the load balancer faces clients; set certificate";
-    let foreign = [
+    let other_providers = [
         OtherProviderKeys { keys: &["api_certificate"], fix: certificate_hint },
         OtherProviderKeys { keys: &local_keys, fix: naming_hint },
         OtherProviderKeys { keys: &hosts_keys, fix: HOSTS_PROVIDER_HINT },
     ];
-    let Some(root) = reader.root(&KEYS, &foreign) else { return Default::default() };
+    reader.root(&KEYS, &other_providers)
+}
+
+/// Reads the cluster's settings, and the existing AWS resources that it uses instead of creating its own.
+pub(super) fn read_spec(reader: &mut YamlReader) -> (NetworkSpec, ExistingResources) {
+    let Some(root) = read_root(reader) else { return Default::default() };
 
     let default =
         reader.text(&root, "region").map_or_else(NetworkSpec::default, |region| NetworkSpec::for_region(&region));
@@ -174,75 +180,77 @@ fn read_zones(
     existing_subnets: &mut BTreeMap<String, ExistingZone>,
 ) -> Option<Vec<AwsZoneSpec>> {
     let items = reader.list(root, "zones", "write one zone per line: - name: us-east-1a")?;
-    let mut zones = Vec::new();
-    for item in items {
-        if let Some(name) = item.text() {
-            zones.push(AwsZoneSpec { nodes: default_nodes, ..AwsZoneSpec::new(name) });
-            continue;
-        }
+    Some(items.iter().map(|item| read_zone(reader, item, default_nodes, existing_subnets)).collect())
+}
 
-        let mut zone = AwsZoneSpec { nodes: default_nodes, ..AwsZoneSpec::new("") };
-        if let Some(section) = reader.item(&item, &ZONE_KEYS) {
-            zone.name = reader.text(&section, "name").unwrap_or_default();
-            zone.nodes = reader.number(&section, "nodes").unwrap_or(default_nodes);
-            zone.private_cidr = reader.optional_text(&section, "private_cidr");
-            zone.public_cidr = reader.optional_text(&section, "public_cidr");
-
-            let existing = ExistingZone {
-                private_subnet: reader.optional_text(&section, "private_subnet"),
-                public_subnet: reader.optional_text(&section, "public_subnet"),
-                addresses: reader
-                    .string_list(&section, "addresses", "write one address per node: [10.0.0.21]")
-                    .unwrap_or_default(),
-            };
-            if existing != ExistingZone::default() {
-                existing_subnets.insert(zone.name.clone(), existing);
-            }
-
-            if !section.has("name") {
-                reader.add_problem(&item.path, "the zone has no name", "add name:");
-            }
-        }
-
-        // Keep an unreadable zone, so that later indexes stay correct. It causes no further errors.
-        zones.push(zone);
+/// Reads one zone, and adds the subnets and addresses that it names to `existing_subnets`. An unreadable item is
+/// reported and yields a nameless zone, which keeps the indexes in later error messages correct.
+fn read_zone(
+    reader: &mut YamlReader,
+    item: &YamlItem,
+    default_nodes: u8,
+    existing_subnets: &mut BTreeMap<String, ExistingZone>,
+) -> AwsZoneSpec {
+    let default_zone = |name: &str| AwsZoneSpec { nodes: default_nodes, ..AwsZoneSpec::new(name) };
+    if let Some(name) = item.text() {
+        return default_zone(name);
     }
-    Some(zones)
+
+    let mut zone = default_zone("");
+    let Some(section) = reader.item(item, &ZONE_KEYS) else { return zone };
+    zone.name = reader.text(&section, "name").unwrap_or_default();
+    zone.nodes = reader.number(&section, "nodes").unwrap_or(default_nodes);
+    zone.private_cidr = reader.optional_text(&section, "private_cidr");
+    zone.public_cidr = reader.optional_text(&section, "public_cidr");
+
+    let existing = ExistingZone {
+        private_subnet: reader.optional_text(&section, "private_subnet"),
+        public_subnet: reader.optional_text(&section, "public_subnet"),
+        addresses: reader
+            .string_list(&section, "addresses", "write one address per node: [10.0.0.21]")
+            .unwrap_or_default(),
+    };
+    if existing != ExistingZone::default() {
+        existing_subnets.insert(zone.name.clone(), existing);
+    }
+
+    if !section.has("name") {
+        reader.add_problem(&item.path, "the zone has no name", "add name:");
+    }
+    zone
 }
 
 fn read_rules(reader: &mut YamlReader, root: &YamlSection) -> Vec<RuleSpec> {
     let fix = "write one rule per item: - group: nodes";
     let items = reader.list(root, "rules", fix).unwrap_or_default();
-    let mut rules = Vec::new();
-    for item in items {
-        let Some(section) = reader.item(&item, &RULE_KEYS) else {
-            rules.push(placeholder_rule());
-            continue;
-        };
+    items.iter().map(|item| read_rule(reader, item)).collect()
+}
 
-        let protocol = reader.text(&section, "protocol").unwrap_or_else(|| "tcp".to_owned());
-        // An ICMP rule without `ports` covers all message types.
-        let is_optional = |key: &str| key == "ports" && protocol == "icmp";
-        let needed = REQUIRED_RULE_KEYS.into_iter().filter(|key| !is_optional(key));
-        let missing: Vec<&str> = needed.filter(|key| !section.has(key)).collect();
-        if !missing.is_empty() {
-            reader.add_problem(
-                section.path(),
-                format!("the rule has no {}", missing.join(", no ")),
-                "all four keys are required",
-            );
-        }
+/// Reads a security group rule, which is for inbound TCP by default.
+fn read_rule(reader: &mut YamlReader, item: &YamlItem) -> RuleSpec {
+    let Some(section) = reader.item(item, &RULE_KEYS) else { return placeholder_rule() };
 
-        rules.push(RuleSpec {
-            group: reader.text(&section, "group").unwrap_or_default(),
-            direction: reader.text(&section, "direction").unwrap_or_else(|| "in".to_owned()),
-            protocol,
-            ports: reader.text(&section, "ports").unwrap_or_default(),
-            peer: reader.text(&section, "peer").unwrap_or_default(),
-            description: reader.text(&section, "description").unwrap_or_default(),
-        });
+    let protocol = reader.text(&section, "protocol").unwrap_or_else(|| "tcp".to_owned());
+    // An ICMP rule without `ports` covers all message types.
+    let is_optional = |key: &str| key == "ports" && protocol == "icmp";
+    let needed = REQUIRED_RULE_KEYS.into_iter().filter(|key| !is_optional(key));
+    let missing: Vec<&str> = needed.filter(|key| !section.has(key)).collect();
+    if !missing.is_empty() {
+        reader.add_problem(
+            section.path(),
+            format!("the rule has no {}", missing.join(", no ")),
+            "all four keys are required",
+        );
     }
-    rules
+
+    RuleSpec {
+        group: reader.text(&section, "group").unwrap_or_default(),
+        direction: reader.text(&section, "direction").unwrap_or_else(|| "in".to_owned()),
+        protocol,
+        ports: reader.text(&section, "ports").unwrap_or_default(),
+        peer: reader.text(&section, "peer").unwrap_or_default(),
+        description: reader.text(&section, "description").unwrap_or_default(),
+    }
 }
 
 fn read_routes(reader: &mut YamlReader, root: &YamlSection) -> Vec<RouteSpec> {
@@ -267,26 +275,24 @@ fn read_routes(reader: &mut YamlReader, root: &YamlSection) -> Vec<RouteSpec> {
 fn read_denied(reader: &mut YamlReader, root: &YamlSection) -> Vec<DeniedSpec> {
     let fix = "write one row per item: - from: 0.0.0.0/0";
     let items = reader.list(root, "denied", fix).unwrap_or_default();
-    let mut rows = Vec::new();
-    for item in items {
-        let Some(section) = reader.item(&item, &DENIED_KEYS) else {
-            // Errors name rows and exceptions by index, so an unreadable one leaves a placeholder.
-            rows.push(DeniedSpec::default());
-            continue;
-        };
-        let ExceptionSpec { from, to, protocol, ports } = read_traffic(reader, &section);
-        require_keys(reader, &section, "row", &REQUIRED_DENIED_KEYS);
+    items.iter().map(|item| read_denied_row(reader, item)).collect()
+}
 
-        let mut except = Vec::new();
-        for item in reader.list(&section, "except", "write a list: [{ports: 80}, {ports: 443}]").unwrap_or_default() {
-            let exception = reader.item(&item, &EXCEPTION_KEYS);
-            except.push(exception.map(|section| read_traffic(reader, &section)).unwrap_or_default());
-        }
+/// Reads traffic that no rule may allow, with its exceptions. Errors name rows and exceptions by index, so an
+/// unreadable one yields a placeholder.
+fn read_denied_row(reader: &mut YamlReader, item: &YamlItem) -> DeniedSpec {
+    let Some(row) = reader.item(item, &DENIED_KEYS) else { return DeniedSpec::default() };
+    let ExceptionSpec { from, to, protocol, ports } = read_traffic(reader, &row);
+    require_keys(reader, &row, "row", &REQUIRED_DENIED_KEYS);
 
-        let reason = reader.text(&section, "reason").unwrap_or_default();
-        rows.push(DeniedSpec { from, to, protocol, ports, reason, except });
+    let mut except = Vec::new();
+    for exception in reader.list(&row, "except", "write a list: [{ports: 80}, {ports: 443}]").unwrap_or_default() {
+        let traffic = reader.item(&exception, &EXCEPTION_KEYS).map(|section| read_traffic(reader, &section));
+        except.push(traffic.unwrap_or_default());
     }
-    rows
+
+    let reason = reader.text(&row, "reason").unwrap_or_default();
+    DeniedSpec { from, to, protocol, ports, reason, except }
 }
 
 /// Reads the keys that a `denied` row shares with its exceptions.

@@ -34,6 +34,7 @@ const HOST_KEYS: [&str; 9] =
 const RULE_KEYS: [&str; 4] = ["what", "protocol", "port", "from"];
 const SSH_KEYS: [&str; 5] = ["user", "port", "key_file", "host_keys", "jump"];
 
+/// Reads the cluster's layout and the options for setting up its hosts. `read_zones` and `read_ssh` add to the options.
 pub(super) fn read_spec(reader: &mut YamlReader) -> (HostsSpec, HostsOptions) {
     let default = HostsSpec::default();
     let aws_keys = other_provider_keys(&KEYS, &aws::KEYS);
@@ -43,7 +44,7 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (HostsSpec, HostsOptions) {
     };
 
     // `read_ssh` clears each `omits_ssh_*` flag if the file sets that key.
-    let mut setup = HostsOptions {
+    let mut options = HostsOptions {
         own_volume: reader.flag(&root, "own_volume"),
         firewall: reader.flag(&root, "firewall"),
         firewall_scope: read_firewall_scope(reader, &root),
@@ -57,7 +58,7 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (HostsSpec, HostsOptions) {
 
     let draft = HostsSpec {
         cluster: reader.text(&root, "cluster").unwrap_or(default.cluster),
-        zones: read_zones(reader, &root, &mut setup).unwrap_or_default(),
+        zones: read_zones(reader, &root, &mut options).unwrap_or_default(),
         replicas: reader.number(&root, "replicas").unwrap_or(default.replicas),
         partitions: reader.number(&root, "partitions").unwrap_or(default.partitions),
         engine: read_engine(reader, &root),
@@ -65,11 +66,11 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> (HostsSpec, HostsOptions) {
         accept_zone_outage: reader.flag(&root, "accept_zone_outage").unwrap_or(default.accept_zone_outage),
         certificate_days: super::read_certificate_days(reader, &root),
         api_certificate: super::read_api_certificate(reader, &root),
-        ssh: read_ssh(reader, &root, default.ssh, &mut setup),
+        ssh: read_ssh(reader, &root, default.ssh, &mut options),
         client_cidrs: read_cidrs(reader, &root, "client_cidrs").unwrap_or(default.client_cidrs),
         monitoring_cidrs: read_cidrs(reader, &root, "monitoring_cidrs").unwrap_or(default.monitoring_cidrs),
     };
-    (draft, setup)
+    (draft, options)
 }
 
 fn read_cidrs(reader: &mut YamlReader, root: &YamlSection, key: &str) -> Option<Vec<String>> {
@@ -87,32 +88,32 @@ fn read_firewall_scope(reader: &mut YamlReader, root: &YamlSection) -> Option<Fi
 
 fn read_firewall_rules(reader: &mut YamlReader, root: &YamlSection) -> Vec<FirewallRule> {
     let example = "for example: - {what: web, protocol: tcp, port: 443, from: [0.0.0.0/0]}";
-    let mut rules = Vec::new();
-    for item in reader.list(root, "firewall_more_rules", example).unwrap_or_default() {
-        // Keep an unreadable rule, so that later indexes stay correct.
-        let mut rule = FirewallRule::default();
-        if let Some(section) = reader.item(&item, &RULE_KEYS) {
-            let missing: Vec<&str> = RULE_KEYS.into_iter().filter(|key| !section.has(key)).collect();
-            if !missing.is_empty() {
-                reader.add_problem(&item.path, format!("the rule has no {}", missing.join(", no ")), example);
-            }
-            rule = FirewallRule {
-                what: reader.text(&section, "what").unwrap_or_default(),
-                protocol: reader.text(&section, "protocol").unwrap_or_default(),
-                port: reader.text(&section, "port").unwrap_or_default(),
-                from: read_cidrs(reader, &section, "from").unwrap_or_default(),
-            };
-        }
-        rules.push(rule);
-    }
-    rules
+    let items = reader.list(root, "firewall_more_rules", example).unwrap_or_default();
+    // An unreadable rule becomes an empty one, which keeps the indexes in later error messages correct.
+    items.iter().map(|item| read_firewall_rule(reader, item, example).unwrap_or_default()).collect()
 }
 
-fn read_ssh(reader: &mut YamlReader, root: &YamlSection, default: SshSpec, setup: &mut HostsOptions) -> SshSpec {
+/// Returns `None` if the item is not a mapping. Missing keys are reported with the advice `fix`.
+fn read_firewall_rule(reader: &mut YamlReader, item: &YamlItem, fix: &str) -> Option<FirewallRule> {
+    let section = reader.item(item, &RULE_KEYS)?;
+    let missing: Vec<&str> = RULE_KEYS.into_iter().filter(|key| !section.has(key)).collect();
+    if !missing.is_empty() {
+        reader.add_problem(&item.path, format!("the rule has no {}", missing.join(", no ")), fix);
+    }
+    Some(FirewallRule {
+        what: reader.text(&section, "what").unwrap_or_default(),
+        protocol: reader.text(&section, "protocol").unwrap_or_default(),
+        port: reader.text(&section, "port").unwrap_or_default(),
+        from: read_cidrs(reader, &section, "from").unwrap_or_default(),
+    })
+}
+
+/// Reads the `ssh` section. `options` receives the jump host, and whether user and port are left to `~/.ssh/config`.
+fn read_ssh(reader: &mut YamlReader, root: &YamlSection, default: SshSpec, options: &mut HostsOptions) -> SshSpec {
     let Some(section) = reader.section(root, "ssh", &SSH_KEYS) else { return default };
-    setup.jump = reader.optional_text(&section, "jump");
-    setup.omits_ssh_user = !section.has("user");
-    setup.omits_ssh_port = !section.has("port");
+    options.jump = reader.optional_text(&section, "jump");
+    options.omits_ssh_user = !section.has("user");
+    options.omits_ssh_port = !section.has("port");
     SshSpec {
         user: reader.text(&section, "user").unwrap_or(default.user),
         port: reader.number(&section, "port").unwrap_or(default.port),
@@ -121,27 +122,30 @@ fn read_ssh(reader: &mut YamlReader, root: &YamlSection, default: SshSpec, setup
     }
 }
 
-fn read_zones(reader: &mut YamlReader, root: &YamlSection, setup: &mut HostsOptions) -> Option<Vec<HostZoneSpec>> {
+fn read_zones(reader: &mut YamlReader, root: &YamlSection, options: &mut HostsOptions) -> Option<Vec<HostZoneSpec>> {
     let items = reader.list(root, "zones", "write one zone per item: - name: a")?;
-    let mut zones = Vec::new();
-    for item in items {
-        // Keep an unreadable zone, so that later indexes stay correct. It causes no further errors.
-        let mut zone = HostZoneSpec { name: String::new(), hosts: Vec::new() };
-        if let Some(section) = reader.item(&item, &ZONE_KEYS) {
-            zone.name = reader.text(&section, "name").unwrap_or_default();
-            let missing: Vec<&str> = ZONE_KEYS.into_iter().filter(|key| !section.has(key)).collect();
-            if !missing.is_empty() {
-                reader.add_problem(&item.path, format!("the zone has no {}", missing.join(", no ")), "both are needed");
-            }
-            let hosts = reader.list(&section, "hosts", "write one address per line: - 10.0.0.11").unwrap_or_default();
-            zone.hosts = hosts.iter().map(|item| read_host(reader, item, setup)).collect();
-        }
-        zones.push(zone);
-    }
-    Some(zones)
+    Some(items.iter().map(|item| read_zone(reader, item, options)).collect())
 }
 
-fn read_host(reader: &mut YamlReader, item: &YamlItem, setup: &mut HostsOptions) -> HostSpec {
+/// Reads a zone and its hosts, whose overrides of cluster-wide settings go into `options`.
+fn read_zone(reader: &mut YamlReader, item: &YamlItem, options: &mut HostsOptions) -> HostZoneSpec {
+    let Some(section) = reader.item(item, &ZONE_KEYS) else {
+        // The reader has reported this item. An empty zone keeps the indexes in later error messages correct.
+        return HostZoneSpec { name: String::new(), hosts: Vec::new() };
+    };
+
+    let name = reader.text(&section, "name").unwrap_or_default();
+    let missing: Vec<&str> = ZONE_KEYS.into_iter().filter(|key| !section.has(key)).collect();
+    if !missing.is_empty() {
+        reader.add_problem(&item.path, format!("the zone has no {}", missing.join(", no ")), "both are needed");
+    }
+
+    let hosts = reader.list(&section, "hosts", "write one address per line: - 10.0.0.11").unwrap_or_default();
+    HostZoneSpec { name, hosts: hosts.iter().map(|host| read_host(reader, host, options)).collect() }
+}
+
+/// Reads a bare address or a mapping. The host's overrides of cluster-wide settings go into `options`.
+fn read_host(reader: &mut YamlReader, item: &YamlItem, options: &mut HostsOptions) -> HostSpec {
     if let Some(address) = item.text() {
         return HostSpec { address: address.to_owned(), ..HostSpec::default() };
     }
@@ -166,7 +170,7 @@ fn read_host(reader: &mut YamlReader, item: &YamlItem, setup: &mut HostsOptions)
         data_dir: reader.optional_text(&section, "data_dir"),
     };
     if overrides != HostOverrides::default() {
-        setup.hosts.insert(draft.address.clone(), overrides);
+        options.hosts.insert(draft.address.clone(), overrides);
     }
     draft
 }

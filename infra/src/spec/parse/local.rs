@@ -3,8 +3,8 @@
 //! This module reports unknown keys, missing keys and wrong types. `topology` validates the values.
 
 use super::{
-    HOSTS_PROVIDER_HINT, OtherProviderKeys, YamlReader, YamlSection, aws, hosts, other_provider_keys, read_engine,
-    read_ports,
+    HOSTS_PROVIDER_HINT, OtherProviderKeys, YamlItem, YamlReader, YamlSection, aws, hosts, other_provider_keys,
+    read_engine, read_ports,
 };
 use crate::topology::{LocalSpec, LocalZoneSpec};
 
@@ -23,8 +23,8 @@ pub(super) const KEYS: [&str; 11] = [
 ];
 const ZONE_KEYS: [&str; 2] = ["name", "nodes"];
 
-pub(super) fn read_spec(reader: &mut YamlReader) -> LocalSpec {
-    let default = LocalSpec::default();
+/// Reads the top-level mapping. A key that only another provider accepts is reported with a hint at that provider.
+fn read_root(reader: &mut YamlReader) -> Option<YamlSection> {
     let aws_keys = other_provider_keys(&KEYS, &aws::KEYS);
     let hosts_keys = other_provider_keys(&[&KEYS[..], &aws_keys].concat(), &hosts::KEYS);
     let other_providers = [
@@ -34,13 +34,17 @@ pub(super) fn read_spec(reader: &mut YamlReader) -> LocalSpec {
 
     // A file with an unknown provider ends up here too. Its keys may be right, so those of every provider are accepted.
     let is_provider_unknown = reader.peek("provider").is_some_and(|provider| provider != "local");
-    let root = if is_provider_unknown {
+    if is_provider_unknown {
         let all_keys = [&KEYS[..], &aws_keys, &hosts_keys].concat();
         reader.root(&all_keys, &[])
     } else {
         reader.root(&KEYS, &other_providers)
-    };
-    let Some(root) = root else { return default };
+    }
+}
+
+pub(super) fn read_spec(reader: &mut YamlReader) -> LocalSpec {
+    let default = LocalSpec::default();
+    let Some(root) = read_root(reader) else { return default };
     if let Some(provider) = reader.text(&root, "provider").filter(|provider| provider != "local") {
         reader.add_problem("provider", format!("unknown provider {provider}"), "valid providers: local, hosts and aws");
     }
@@ -70,22 +74,22 @@ fn with_node_count(mut zones: Vec<LocalZoneSpec>, nodes: u8) -> Vec<LocalZoneSpe
 
 fn read_zones(reader: &mut YamlReader, root: &YamlSection, default_nodes: u8) -> Option<Vec<LocalZoneSpec>> {
     let items = reader.list(root, "zones", "write one zone per line: - name: a")?;
-    let mut zones = Vec::new();
-    for item in items {
-        if let Some(name) = item.text() {
-            zones.push(LocalZoneSpec { name: name.to_owned(), nodes: default_nodes });
-            continue;
-        }
-        let mut zone = LocalZoneSpec { name: String::new(), nodes: default_nodes };
-        if let Some(section) = reader.item(&item, &ZONE_KEYS) {
-            zone.name = reader.text(&section, "name").unwrap_or_default();
-            zone.nodes = reader.number(&section, "nodes").unwrap_or(default_nodes);
-            if !section.has("name") {
-                reader.add_problem(&item.path, "the zone has no name", "add name:");
-            }
-        }
-        // Keep an unreadable zone, so that later indexes stay correct. It causes no further errors.
-        zones.push(zone);
+    Some(items.iter().map(|item| read_zone(reader, item, default_nodes)).collect())
+}
+
+/// Reads a bare name or a mapping. Anything else is reported and yields a nameless zone, which keeps the indexes in
+/// later error messages correct.
+fn read_zone(reader: &mut YamlReader, item: &YamlItem, default_nodes: u8) -> LocalZoneSpec {
+    let default_zone = |name: &str| LocalZoneSpec { name: name.to_owned(), nodes: default_nodes };
+    if let Some(name) = item.text() {
+        return default_zone(name);
     }
-    Some(zones)
+    let Some(section) = reader.item(item, &ZONE_KEYS) else { return default_zone("") };
+
+    let name = reader.text(&section, "name").unwrap_or_default();
+    let nodes = reader.number(&section, "nodes").unwrap_or(default_nodes);
+    if !section.has("name") {
+        reader.add_problem(&item.path, "the zone has no name", "add name:");
+    }
+    LocalZoneSpec { name, nodes }
 }

@@ -18,8 +18,8 @@ struct BlankKey {
 }
 
 impl BlankKey {
-    /// An empty name matches nothing. Empty `ports` are the way to write `protocol: all` in full.
-    fn is_name(&self) -> bool {
+    /// An empty `from` or `to` matches nothing. Empty `ports` are the way to write `protocol: all` in full.
+    fn is_from_or_to(&self) -> bool {
         self.key != "ports"
     }
 }
@@ -40,21 +40,22 @@ pub fn parse_policy(text: &str) -> Result<(GroupPolicy, Option<Network>), SpecEr
     let mut draft = aws::read_policy(&mut reader);
     let blank = blank_keys(&reader);
 
-    // Errors name exceptions by their position, so the file is validated before any is removed.
+    // An exception with an empty `from` or `to` would exempt too much, so it is removed. Errors name exceptions by
+    // position, so the first parse validates the file as written, and the second builds the policy.
     let policy = GroupPolicy::parse(&draft).and_then(|_| {
-        remove_exceptions_with_blank_names(&mut draft.denied, &blank);
+        remove_exceptions_with_blank_endpoints(&mut draft.denied, &blank);
         GroupPolicy::parse(&draft)
     });
     Ok((reader.finish(policy)?, None))
 }
 
 /// Removes each exception whose `from` or `to` is blank, because it would otherwise exempt every source or destination.
-fn remove_exceptions_with_blank_names(rows: &mut [DeniedSpec], blank: &[BlankKey]) {
+fn remove_exceptions_with_blank_endpoints(rows: &mut [DeniedSpec], blank: &[BlankKey]) {
     for (row_index, denied) in rows.iter_mut().enumerate() {
         for (exception_index, exception) in std::mem::take(&mut denied.except).into_iter().enumerate() {
-            let has_blank_name =
-                blank.iter().any(|key| key.row == row_index && key.exception == exception_index && key.is_name());
-            if !has_blank_name {
+            let has_blank_endpoint =
+                blank.iter().any(|key| key.row == row_index && key.exception == exception_index && key.is_from_or_to());
+            if !has_blank_endpoint {
                 denied.except.push(exception);
             }
         }
@@ -75,7 +76,7 @@ pub fn policy_warnings(text: &str) -> Vec<String> {
     let describe = |blank: &BlankKey| {
         // A policy file drops an exception with an empty `from` or `to`. A cluster's specification keeps it, because
         // the cluster's own rules could otherwise contradict the row and stop `up`.
-        let is_dropped = blank.is_name() && !is_cluster(&reader);
+        let is_dropped = blank.is_from_or_to() && !is_cluster(&reader);
         let effect = if is_dropped { "is ignored" } else { "is not limited by it" };
         let BlankKey { row, exception, key } = blank;
         format!(

@@ -3,7 +3,9 @@
 //! Optional keys that are not set are shown as comments with an example. Nothing is checked: a draft is written as is.
 
 use super::text::{YamlWriter, quote_yaml};
-use crate::network::{AwsZoneSpec, DeniedSpec, ExistingResources, ExistingZone, NetworkSpec, RuleSpec, WaiverSpec};
+use crate::network::{
+    AwsZoneSpec, DeniedSpec, ExceptionSpec, ExistingResources, ExistingZone, NetworkSpec, RuleSpec, WaiverSpec,
+};
 
 pub(super) fn render(draft: &NetworkSpec, existing: &ExistingResources) -> String {
     let mut text = YamlWriter::new("# A kvstore cluster on AWS. Check it: kvctl cluster plan -f cluster.yaml");
@@ -21,7 +23,7 @@ pub(super) fn render(draft: &NetworkSpec, existing: &ExistingResources) -> Strin
         }
     }
 
-    write_ring(&mut text, draft);
+    write_replication_and_ports(&mut text, draft);
     write_instances(&mut text, draft);
     write_backups_and_alerts(&mut text, draft);
     write_access(&mut text, draft);
@@ -91,7 +93,7 @@ fn write_subnets(text: &mut YamlWriter, zone: &ExistingZone) {
     }
 }
 
-fn write_ring(text: &mut YamlWriter, draft: &NetworkSpec) {
+fn write_replication_and_ports(text: &mut YamlWriter, draft: &NetworkSpec) {
     text.line(&format!("replicas: {}", draft.replicas), "replicas of each key; a quorum is a majority of them");
     text.line(&format!("partitions: {}", draft.partitions), "a power of two; cannot be changed later");
     text.optional("engine", draft.engine.setting(), "fjall", "storage engine for new nodes; default: sled");
@@ -129,6 +131,15 @@ fn write_access(text: &mut YamlWriter, draft: &NetworkSpec) {
         text.line(&format!("  - {}", quote_yaml(cidr)), "");
     }
 
+    write_rules(text, draft);
+    write_routes(text, draft);
+    write_denied_rows(text, draft);
+    write_waivers(text, draft);
+    text.line(&format!("flow_log_days: {}", draft.flow_log_days), "retention of VPC flow logs");
+    write_tls_and_domain(text, draft);
+}
+
+fn write_rules(text: &mut YamlWriter, draft: &NetworkSpec) {
     if draft.rules.is_empty() {
         text.line("rules: []", "extra rules for the security groups nodes, lb and monitoring, for example:");
         text.line("#   - group: nodes", "");
@@ -139,7 +150,9 @@ fn write_access(text: &mut YamlWriter, draft: &NetworkSpec) {
         text.line("rules:", "security group rules in addition to the built-in ones");
     }
     draft.rules.iter().for_each(|rule| write_rule(text, rule));
+}
 
+fn write_routes(text: &mut YamlWriter, draft: &NetworkSpec) {
     if !draft.routes.is_empty() {
         text.line("routes:", "routes to peered or attached networks");
     }
@@ -147,9 +160,9 @@ fn write_access(text: &mut YamlWriter, draft: &NetworkSpec) {
         text.line(&format!("  - destination: {}", quote_yaml(&route.destination)), "");
         text.line(&format!("    target: {}", quote_yaml(&route.target)), "");
     }
+}
 
-    write_policy(text, draft);
-    text.line(&format!("flow_log_days: {}", draft.flow_log_days), "retention of VPC flow logs");
+fn write_tls_and_domain(text: &mut YamlWriter, draft: &NetworkSpec) {
     text.line(&format!("tls_policy: {}", quote_yaml(&draft.tls_policy)), "");
 
     text.optional(
@@ -213,7 +226,7 @@ fn write_rule(text: &mut YamlWriter, rule: &RuleSpec) {
     }
 }
 
-fn write_policy(text: &mut YamlWriter, draft: &NetworkSpec) {
+fn write_denied_rows(text: &mut YamlWriter, draft: &NetworkSpec) {
     if draft.denied.is_empty() {
         text.line("denied: []", "traffic that no rule may allow, for example:");
         text.line("#   - from: 0.0.0.0/0", "a CIDR block or a security group");
@@ -224,11 +237,11 @@ fn write_policy(text: &mut YamlWriter, draft: &NetworkSpec) {
         text.line("denied:", "traffic that no rule may allow");
     }
     draft.denied.iter().for_each(|row| write_denied(text, row));
-    if draft.waivers.is_empty() {
-        text.line("waivers: []", "findings of kvctl verify that are accepted until a given date");
-    } else {
-        text.line("waivers:", "findings of kvctl verify that are accepted until a given date");
-    }
+}
+
+fn write_waivers(text: &mut YamlWriter, draft: &NetworkSpec) {
+    let heading = if draft.waivers.is_empty() { "waivers: []" } else { "waivers:" };
+    text.line(heading, "findings of kvctl verify that are accepted until a given date");
     draft.waivers.iter().for_each(|waiver| write_waiver(text, waiver));
 }
 
@@ -244,16 +257,17 @@ fn write_denied(text: &mut YamlWriter, denied: &DeniedSpec) {
         text.line("    except:", "");
     }
     for exception in except {
-        let keys = [
-            ("from", &exception.from),
-            ("to", &exception.to),
-            ("protocol", &exception.protocol),
-            ("ports", &exception.ports),
-        ];
-        let given = keys.into_iter().filter(|(_, value)| !value.is_empty());
-        let pairs: Vec<String> = given.map(|(key, value)| format!("{key}: {}", quote_yaml(value))).collect();
-        text.line(&format!("      - {{{}}}", pairs.join(", ")), "");
+        write_exception(text, exception);
     }
+}
+
+/// Writes an exception of a `denied` row on one line, as `- {key: value, ...}`.
+fn write_exception(text: &mut YamlWriter, exception: &ExceptionSpec) {
+    let ExceptionSpec { from, to, protocol, ports } = exception;
+    let fields = [("from", from), ("to", to), ("protocol", protocol), ("ports", ports)];
+    let set_fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
+    let pairs: Vec<String> = set_fields.map(|(key, value)| format!("{key}: {}", quote_yaml(value))).collect();
+    text.line(&format!("      - {{{}}}", pairs.join(", ")), "");
 }
 
 fn write_waiver(text: &mut YamlWriter, waiver: &WaiverSpec) {

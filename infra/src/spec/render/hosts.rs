@@ -23,7 +23,7 @@ pub(super) fn render(draft: &HostsSpec, setup: &HostsOptions) -> String {
     text.line("#       listen_address: \"10.0.0.9\"", "its own address, if NAT translates the one above");
 
     write_ssh(&mut text, draft, setup);
-    write_ring(&mut text, draft);
+    write_replication_and_ports(&mut text, draft);
     text.certificates(draft.certificate_days, draft.api_certificate.as_ref());
     write_cidrs(&mut text, "client_cidrs", &draft.client_cidrs, "who may reach the API; the nodes always may");
     write_cidrs(&mut text, "monitoring_cidrs", &draft.monitoring_cidrs, "who may read the host metrics (TCP 9100)");
@@ -114,7 +114,7 @@ fn write_ssh(text: &mut YamlWriter, draft: &HostsSpec, setup: &HostsOptions) {
     text.line(&host_keys, "accept-new: remembered at first contact; known: must be known before");
 }
 
-fn write_ring(text: &mut YamlWriter, draft: &HostsSpec) {
+fn write_replication_and_ports(text: &mut YamlWriter, draft: &HostsSpec) {
     text.line(&format!("replicas: {}", draft.replicas), "copies of each key; a quorum is more than half of them");
     text.line(&format!("partitions: {}", draft.partitions), "a power of two; cannot be changed later");
     text.optional("engine", draft.engine.setting(), "fjall", "storage engine of new nodes; default: sled");

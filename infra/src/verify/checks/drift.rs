@@ -2,6 +2,7 @@
 //!
 //! `owners` assigns each difference to a check. One defect gives one finding, so differences that only follow from a
 //! missing dependency or a missing cluster are omitted. This module does not evaluate packets.
+//! A `kept` resource is a desired one that exists in the cloud. An `extra` one exists but is not desired.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,23 +103,26 @@ fn exists(context: &CheckContext<'_>, reference: &Reference) -> bool {
     reference.key().is_none_or(|key| context.compared.kept.contains_key(key))
 }
 
-/// Returns the differences of a resource whose owner satisfies the predicate.
+/// Returns a resource's differences whose owner, the check that reports them, satisfies `is_wanted_owner`. Differences
+/// that are only the effect of another defect are omitted.
 pub(super) fn owned_changes<'k>(
     context: &CheckContext<'_>,
     kept: &'k MatchedResource<'_>,
-    owned: &dyn Fn(DriftOwner) -> bool,
+    is_wanted_owner: &dyn Fn(DriftOwner) -> bool,
 ) -> Vec<&'k FieldDifference> {
     // A failure is reported separately. It either causes the differences or forces a replacement anyway.
     if matches!(kept.found.condition, ResourceStatus::Failed { .. }) {
         return Vec::new();
     }
     let key = &kept.resource.key;
-    let differences =
-        kept.differences.iter().filter(|difference| owned(owners::changed_field_owner(key, &difference.field)));
+    let differences = kept
+        .differences
+        .iter()
+        .filter(|difference| is_wanted_owner(owners::changed_field_owner(key, &difference.field)));
     differences.filter(|difference| !is_secondary_difference(context, kept, difference)).collect()
 }
 
-/// Whether a difference is only the effect of another one.
+/// Whether a difference is only the effect of a missing resource, a wrong protocol, or an instance still starting.
 fn is_secondary_difference(
     context: &CheckContext<'_>,
     kept: &MatchedResource<'_>,
@@ -127,23 +131,27 @@ fn is_secondary_difference(
     let field = difference.field.as_str();
     let differs = |other: &str| kept.differences.iter().any(|change| change.field == other);
 
-    let desired_field = kept.resource.spec.fields().into_iter().find(|desired| desired.name == field);
-    let refers_to_missing = match desired_field.map(|desired| desired.value) {
-        Some(FieldValue::Reference(reference)) => !exists(context, &reference),
-        Some(FieldValue::References(references)) => references.iter().any(|reference| !exists(context, reference)),
-        _ => false,
-    };
-    let pending = matches!(kept.found.condition, ResourceStatus::Pending { .. });
     // Only an HTTPS listener has a TLS policy and a certificate, so a wrong protocol changes both.
     let follows_from_protocol = kept.resource.key.kind == Kind::Listener
         && matches!(field, "tls policy" | "certificate")
         && differs("protocol");
-    let is_still_starting = field == "running" && pending;
+    let is_still_starting = field == "running" && matches!(kept.found.condition, ResourceStatus::Pending { .. });
 
-    refers_to_missing || follows_from_protocol || is_still_starting
+    refers_to_missing(context, &kept.resource.spec, field) || follows_from_protocol || is_still_starting
 }
 
-/// Returns the unwanted resources, except dependents of other unwanted ones and substitutes for missing ones.
+/// Whether the named field of a desired specification refers to a resource that does not exist.
+fn refers_to_missing(context: &CheckContext<'_>, desired: &Spec, field_name: &str) -> bool {
+    let field = desired.fields().into_iter().find(|field| field.name == field_name);
+    match field.map(|field| field.value) {
+        Some(FieldValue::Reference(reference)) => !exists(context, &reference),
+        Some(FieldValue::References(references)) => references.iter().any(|reference| !exists(context, reference)),
+        _ => false,
+    }
+}
+
+/// Returns the unwanted resources, except dependents of other unwanted ones, substitutes for missing ones, and the
+/// target registrations of terminated instances, which AWS removes by itself.
 pub(super) fn extra_resources<'c, 'a>(context: &'c CheckContext<'a>) -> Vec<&'c ExtraResource<'a>> {
     let missing = missing_resources(context);
     let substitutes: BTreeSet<&str> = missing
@@ -227,6 +235,7 @@ pub(super) fn state_finding(
     Finding { because, ..check.finding(FindingSubject::kept(kept), &[format!("{key}/{fingerprint_suffix}")], defect) }
 }
 
+/// Returns the severity of a finding about changed fields: the check's own, except for the cases below.
 fn severity(check: &Check, key: &ResourceKey, changes: &[&FieldDifference]) -> Severity {
     let only_tags = changes.iter().all(|change| change.field.starts_with("tag "));
     match key.kind {

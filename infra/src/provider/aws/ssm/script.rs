@@ -123,6 +123,8 @@ impl AwsClients {
 
     /// Sends the script and returns the command id.
     async fn send_script(&self, instances: &[String], script: SsmScript<'_>) -> Result<String, CloudFailure> {
+        // SSM takes whole seconds, and a limit below one second must not become zero.
+        let limit_seconds = script.limit.as_secs().max(1);
         let call = self
             .ssm
             .send_command()
@@ -131,8 +133,9 @@ impl AwsClients {
             .comment(script.purpose)
             .timeout_seconds(i32::try_from(DELIVERY_TIMEOUT.as_secs()).unwrap_or(i32::MAX))
             .parameters("commands", vec![script.text.to_owned()])
-            .parameters("executionTimeout", vec![script.limit.as_secs().max(1).to_string()]);
-        // Resending would run the script twice, which is safe only if it is read-only.
+            .parameters("executionTimeout", vec![limit_seconds.to_string()]);
+        // If the response is lost, the script may have run. `effect` marks that failure as safe to retry only for a
+        // script that changes nothing.
         let effect = if script.changes { CallEffect::Create } else { CallEffect::Idempotent };
         let response = self.call_retrying_throttled(SEND, effect, || call.clone().send()).await?;
         let command = response.command().and_then(Command::command_id);
@@ -230,7 +233,8 @@ fn status_of(response: &GetCommandInvocationOutput, limit: Duration) -> CommandS
     }
 }
 
-/// Returns the end of the script's standard error, without the agent's own message.
+/// Returns the end of the script's standard error on one line, without the SSM agent's own message. If that is empty,
+/// returns the exit code and SSM's status `details`.
 fn failure_message(response: &GetCommandInvocationOutput, details: &str) -> String {
     const AGENT_MESSAGE_PREFIX: &str = "failed to run";
 

@@ -1,4 +1,6 @@
-//! The document in which 0.3.0 shared a cluster's secrets, in encrypted parameters outside the cluster's own path.
+//! The document through which operators of release 0.3.0 shared a cluster's secrets.
+//!
+//! It is stored in encrypted SSM parameters outside the cluster's own path.
 //!
 //! The document is opaque here. It is split into chunks named after its digest, and one more parameter points to the
 //! current revision. The pointer is written last, so a killed writer leaves the previous revision intact.
@@ -71,11 +73,13 @@ impl<'a> SharedStateStore<'a> {
         }
 
         // A revision is the document's digest, so this comparison also detects a missing or undecodable chunk.
-        let document = String::from_utf8(bytes).ok().map(Secret::new).filter(|text| Self::revision(text) == revision);
-        document.map(Some).ok_or_else(|| incomplete_response(GET, "complete shared state", FailureClass::Transient))
+        match String::from_utf8(bytes).map(Secret::new) {
+            Ok(document) if Self::revision(&document) == revision => Ok(Some(document)),
+            _ => Err(incomplete_response(GET, "complete shared state", FailureClass::Transient)),
+        }
     }
 
-    /// Stores `document`, encrypted with `key` or the account's default key, and deletes earlier revisions.
+    /// Stores `document`, encrypted with the KMS key `key` or the account's default, and deletes earlier revisions.
     ///
     /// # Errors
     /// A call failed. Either the old or the new revision is current, and it is complete.
@@ -90,7 +94,9 @@ impl<'a> SharedStateStore<'a> {
             }
         }
         self.put(CURRENT, &revision, key).await?;
-        self.delete(existing.iter().filter(|name| *name != CURRENT && !name.starts_with(&revision))).await
+
+        let obsolete_chunks = existing.iter().filter(|name| *name != CURRENT && !name.starts_with(&revision));
+        self.delete(obsolete_chunks).await
     }
 
     /// Deletes the document and all its parameters.

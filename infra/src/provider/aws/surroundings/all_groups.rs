@@ -13,9 +13,9 @@ use super::{interfaces, neighbours, prefix_lists, record_if_denied};
 use crate::provider::CloudFailure;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::ec2::{network_acl, network_acl_entry, route_table, security_group, security_group_rule};
-use crate::resource::{Direction, Peer, Spec};
+use crate::resource::{Direction, Peer, RouteTarget, Spec};
 use crate::verify::exposure::inventory::{GroupMember, Inventory, InventoryGroup, InventorySubnet};
-use crate::verify::snapshot::{Interface, SnapshotQuery, UnseenQuery};
+use crate::verify::snapshot::{Interface, SnapshotAclEntry, SnapshotQuery, UnseenQuery};
 
 /// Reads the region. The second value lists the refused queries about prefix lists, interfaces, routes and ACLs.
 ///
@@ -23,18 +23,15 @@ use crate::verify::snapshot::{Interface, SnapshotQuery, UnseenQuery};
 /// A call failed for another reason than a missing permission.
 pub async fn read_group_inventory(clients: &AwsClients) -> Result<(Inventory, Vec<UnseenQuery>), CloudFailure> {
     let mut unseen = Vec::new();
-    let Some((groups, vpcs)) =
-        record_if_denied(SnapshotQuery::Groups, list_security_groups(clients).await, &mut unseen)?
-    else {
+    let response = list_security_groups(clients).await;
+    let Some((groups, vpcs)) = record_if_denied(SnapshotQuery::Groups, response, &mut unseen)? else {
         // Nothing can be checked without the groups, so the inventory itself carries this denial.
         let refused = unseen.pop();
         return Ok((Inventory { refused, ..Inventory::default() }, unseen));
     };
     let mut inventory = Inventory { groups, ..Inventory::default() };
 
-    let rules = inventory.groups.iter().flat_map(|group| &group.rules);
-    let list_ids: BTreeSet<&String> =
-        rules.filter_map(|(_, rule)| if let Peer::PrefixList(id) = &rule.peer { Some(id) } else { None }).collect();
+    let list_ids = referenced_prefix_lists(&inventory.groups);
     // Each list has its own query, because a list of another account may be refused while the others can be read.
     let list_queries = list_ids.into_iter().map(|id| prefix_lists::read_entries(clients, [id.clone()].into()));
     for response in join_all(list_queries).await {
@@ -58,11 +55,15 @@ pub async fn read_group_inventory(clients: &AwsClients) -> Result<(Inventory, Ve
     Ok((inventory, unseen))
 }
 
-/// Returns the region's security groups with their inbound rules, and the ids of their VPCs.
-async fn list_security_groups(clients: &AwsClients) -> Result<(Vec<InventoryGroup>, Vec<String>), CloudFailure> {
-    let described = security_group::describe(clients, &[]).await?;
+fn referenced_prefix_lists(groups: &[InventoryGroup]) -> BTreeSet<&String> {
+    let rules = groups.iter().flat_map(|group| &group.rules);
+    rules.filter_map(|(_, rule)| if let Peer::PrefixList(id) = &rule.peer { Some(id) } else { None }).collect()
+}
+
+/// Converts EC2's groups, without their rules. A group's label is its name, or `VPC/NAME` if the name is ambiguous.
+fn groups_by_id(described: &[SecurityGroup]) -> BTreeMap<String, InventoryGroup> {
     let mut count_by_name: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-    for group in &described {
+    for group in described {
         *count_by_name.entry(group.group_name()).or_default() += 1;
     }
 
@@ -74,7 +75,13 @@ async fn list_security_groups(clients: &AwsClients) -> Result<(Vec<InventoryGrou
         let label = if is_ambiguous { format!("{}/{name}", group.vpc_id().unwrap_or_default()) } else { name.clone() };
         Some((id.clone(), InventoryGroup { id, name, label, ..InventoryGroup::default() }))
     };
-    let mut groups: BTreeMap<String, InventoryGroup> = described.iter().filter_map(to_entry).collect();
+    described.iter().filter_map(to_entry).collect()
+}
+
+/// Returns the region's security groups with their inbound rules, and the ids of their VPCs.
+async fn list_security_groups(clients: &AwsClients) -> Result<(Vec<InventoryGroup>, Vec<String>), CloudFailure> {
+    let described = security_group::describe(clients, &[]).await?;
+    let mut groups = groups_by_id(&described);
 
     let group_ids: Vec<String> = groups.keys().cloned().collect();
     for found in security_group_rule::observe(clients, &group_ids).await? {
@@ -118,15 +125,19 @@ fn to_inventory_subnet(id: &str, tables: &[RouteTable], acls: &[NetworkAcl]) -> 
     let associated_table =
         tables.iter().find(|table| table.associations().iter().any(|link| link.subnet_id() == Some(id)));
     let main_table = || {
-        tables.iter().find(|table| neighbours::is_main(table) && Some(table.vpc_id()) == acl.map(NetworkAcl::vpc_id))
+        let vpc_id = acl?.vpc_id();
+        tables.iter().find(|table| neighbours::is_main(table) && table.vpc_id() == vpc_id)
     };
     let table = associated_table.or_else(main_table);
-
-    let id_and_routes =
-        |table: &RouteTable| Some((table.route_table_id()?.to_owned(), neighbours::routes_by_destination(table)));
-    let id_and_entries = |acl: &NetworkAcl| {
-        let entries = acl.entries().iter().map(network_acl_entry::to_snapshot_entry).collect::<Option<_>>()?;
-        Some((acl.network_acl_id()?.to_owned(), entries))
-    };
     InventorySubnet { block: None, routes: table.and_then(id_and_routes), acl: acl.and_then(id_and_entries) }
+}
+
+fn id_and_routes(table: &RouteTable) -> Option<(String, BTreeMap<String, RouteTarget>)> {
+    Some((table.route_table_id()?.to_owned(), neighbours::routes_by_destination(table)))
+}
+
+/// Returns `None` if the ACL has no id or an unreadable entry.
+fn id_and_entries(acl: &NetworkAcl) -> Option<(String, Vec<SnapshotAclEntry>)> {
+    let entries = acl.entries().iter().map(network_acl_entry::to_snapshot_entry).collect::<Option<_>>()?;
+    Some((acl.network_acl_id()?.to_owned(), entries))
 }

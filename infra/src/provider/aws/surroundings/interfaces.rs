@@ -30,8 +30,8 @@ pub(super) async fn list_in_vpcs(clients: &AwsClients, vpcs: &[String]) -> Resul
     all.iter().map(convert).collect()
 }
 
-/// Converts EC2's description. Returns `None` if it lacks the id or subnet, or has a malformed private or IPv6 address.
-fn to_interface(interface: &NetworkInterface) -> Option<Interface> {
+/// Returns the distinct private IPv4 and IPv6 addresses, the primary one first, or `None` if any is malformed.
+fn assigned_addresses(interface: &NetworkInterface) -> Option<Vec<IpAddr>> {
     let private = interface.private_ip_addresses().iter().filter_map(|address| address.private_ip_address());
     // A response may omit the primary address from the address list, so it is read from its own field too.
     let primary = interface.private_ip_address().into_iter();
@@ -43,16 +43,23 @@ fn to_interface(interface: &NetworkInterface) -> Option<Interface> {
             addresses.push(address);
         }
     }
+    Some(addresses)
+}
 
-    let mut public_ips =
-        interface.private_ip_addresses().iter().filter_map(|address| address.association()?.public_ip());
-    let public = interface.association().and_then(|association| association.public_ip()).or_else(|| public_ips.next());
+/// Returns the interface's own public address, or else the first one that belongs to any of its private addresses.
+fn public_ipv4(interface: &NetworkInterface) -> Option<&str> {
+    let own_address = interface.association().and_then(|association| association.public_ip());
+    own_address
+        .or_else(|| interface.private_ip_addresses().iter().find_map(|address| address.association()?.public_ip()))
+}
 
+/// Converts EC2's description. Returns `None` if it lacks the id or subnet, or has a malformed private or IPv6 address.
+fn to_interface(interface: &NetworkInterface) -> Option<Interface> {
     Some(Interface {
         id: interface.network_interface_id()?.to_owned(),
         subnet: interface.subnet_id()?.to_owned(),
-        addresses,
-        public: public.and_then(|text| text.parse().ok()),
+        addresses: assigned_addresses(interface)?,
+        public: public_ipv4(interface).and_then(|text| text.parse().ok()),
         groups: interface.groups().iter().filter_map(|group| group.group_id().map(str::to_owned)).collect(),
         instance: interface.attachment().and_then(|attachment| attachment.instance_id()).map(str::to_owned),
         description: interface.description().unwrap_or_default().to_owned(),

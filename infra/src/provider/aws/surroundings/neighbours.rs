@@ -51,9 +51,10 @@ pub(super) async fn list_in_vpcs(
     Ok((neighbours, vpcs.iter().flat_map(vpc_ipv6_blocks).collect()))
 }
 
+/// Returns the CIDR block of each foreign subnet, by subnet id.
 fn foreign_subnets(subnets: &[Subnet], own_ids: &BTreeSet<&str>) -> Result<BTreeMap<String, IpNet>, CloudFailure> {
     let unreadable = || incomplete_response("ec2:DescribeSubnets", "readable subnet", FailureClass::Transient);
-    let mut others = BTreeMap::new();
+    let mut blocks = BTreeMap::new();
     for subnet in subnets {
         let id = subnet.subnet_id().ok_or_else(unreadable)?;
         if own_ids.contains(id) {
@@ -62,9 +63,9 @@ fn foreign_subnets(subnets: &[Subnet], own_ids: &BTreeSet<&str>) -> Result<BTree
         // A subnet may be IPv6-only.
         let v6 = || subnet.ipv6_cidr_block_association_set().iter().find_map(|link| link.ipv6_cidr_block());
         let block = subnet.cidr_block().or_else(v6).and_then(|block| block.parse().ok());
-        others.insert(id.to_owned(), block.ok_or_else(unreadable)?);
+        blocks.insert(id.to_owned(), block.ok_or_else(unreadable)?);
     }
-    Ok(others)
+    Ok(blocks)
 }
 
 pub(super) fn is_main(table: &RouteTable) -> bool {

@@ -19,7 +19,8 @@ const ENTRIES: &str = "ec2:GetManagedPrefixListEntries";
 /// The prefix of a prefix list's id.
 const LIST_ID_PREFIX: &str = "pl-";
 
-/// Returns the prefix lists that the cluster's rules and routes, or the foreign groups' rules, refer to.
+/// Returns the prefix lists that the cluster's rules and routes, or the foreign groups' rules, refer to. `groups` is
+/// `None` if the foreign groups could not be read.
 pub(super) fn referenced_lists(observed: &ObservedCluster, groups: Option<&ForeignGroups>) -> BTreeSet<String> {
     let mut lists = BTreeSet::new();
     let list_id = |peer: &Peer| match peer {
