@@ -92,8 +92,9 @@ fn find(id: &str, all: &[Explanation]) -> Result<Explanation, Vec<&'static str>>
     let query = id.to_ascii_uppercase();
     let mut similar: Vec<(usize, &'static str)> =
         all.iter().map(|check| (strsim::levenshtein(&query, check.id), check.id)).collect();
-    let is_part_of = |known: &str| query.len() > 1 && known.contains(&query);
-    similar.retain(|(distance, known)| *distance <= MAX_EDIT_DISTANCE || is_part_of(known));
+    let is_specific_enough = query.len() > 1;
+    let contains_query = |known: &str| is_specific_enough && known.contains(&query);
+    similar.retain(|(distance, known)| *distance <= MAX_EDIT_DISTANCE || contains_query(known));
     similar.sort_unstable();
     Err(similar.into_iter().map(|(_, id)| id).take(MAX_SUGGESTIONS).collect())
 }

@@ -62,6 +62,7 @@ fn check_secondary_public_addresses(check: &Check, context: &CheckContext<'_>) -
     findings
 }
 
+/// Reports each interface in an existing private subnet of the cluster whose instance is not the cluster's.
 fn check_foreign_instances(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let cluster_instances: BTreeSet<&str> =
         context.snapshot.observed.of(Kind::Instance).map(|found| found.id.as_str()).collect();

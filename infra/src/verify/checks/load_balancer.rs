@@ -46,6 +46,7 @@ fn check_target_health(check: &Check, context: &CheckContext<'_>) -> Vec<Finding
     for kept in context.compared.kept.values() {
         let Spec::TargetRegistration(desired) = &kept.resource.spec else { continue };
         let Some(state) = health.get(&kept.found.id).filter(|state| *state != "healthy") else { continue };
+        // AWS calls a target unused if no listener forwards to its target group.
         let is_cause_reported = target_group_drifted
             || (state == UNUSED_STATE && forwarding_drifted)
             || !is_running(context, &desired.instance);

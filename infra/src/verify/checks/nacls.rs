@@ -306,7 +306,7 @@ fn world_to_nodes(context: &CheckContext<'_>, acl: &SubnetAcl<'_>, direction: Di
 fn check_shadowed_entries(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     for_each_drifted_acl(context, |_, acl, direction| {
         let desired = acl.desired.effective_matches(direction);
-        // The desired ACL also has shadowed entries if an extra rule repeats traffic that is already allowed.
+        // The desired ACL has shadowed entries too if a rule in cluster.yaml repeats traffic that is already allowed.
         let is_shadowed_by_design = |number: u16| {
             desired.iter().any(|(entry, decided_packets)| entry.number == number && decided_packets.is_empty())
         };
@@ -384,7 +384,7 @@ fn wrong_acl_finding(
     subnets: &[SubnetWithWrongAcl<'_>],
 ) -> Finding {
     let own_key = ResourceKey::new(Kind::NetworkAcl, side.role());
-    let subnet_roles: Vec<&str> = subnets.iter().map(|stray| stray.subnet.as_str()).collect();
+    let subnet_roles: Vec<&str> = subnets.iter().map(|misassigned| misassigned.subnet.as_str()).collect();
 
     // If the ACL in use treats every packet like the subnet's own, the finding is only informational.
     let in_use = AccessList::observed(context.snapshot, acl);
@@ -392,22 +392,31 @@ fn wrong_acl_finding(
     let witness = in_use.as_ref().and_then(|in_use| distinguishing_packet(context, side, &own, in_use));
     let is_equivalent = in_use.is_some() && witness.is_none();
 
-    // The subject is the subnet's own ACL if that is missing, and otherwise the ACL in use.
-    let unnamed = || FindingSubject { kind: Some(Kind::NetworkAcl), id: acl.to_owned(), name: String::new() };
-    let subject = if lookup.by_key(&own_key).is_none() {
-        context.resource(Kind::NetworkAcl, side.role()).map_or_else(unnamed, FindingSubject::missing)
-    } else {
-        lookup.by_id(Kind::NetworkAcl, acl).map_or_else(unnamed, FindingSubject::of)
-    };
-
+    let subject = wrong_acl_subject(context, lookup, &own_key, acl);
     let own_name = &context.network.name(&format!("acl-{side}"));
     let defect = AclDefect::OtherList { subnets: &subnet_roles, side, acl, desired: own_name };
     Finding {
         severity: if is_equivalent { Severity::Info } else { check.severity },
         witness,
-        because: subnets.iter().filter_map(|stray| stray.association.map(str::to_owned)).collect(),
+        because: subnets.iter().filter_map(|misassigned| misassigned.association.map(str::to_owned)).collect(),
         desired: association_repair_keys(lookup, side, &subnet_roles),
         ..check.finding(subject, &subnet_roles, &defect)
+    }
+}
+
+/// Returns the subject of a finding about subnets with the wrong ACL: their own ACL if that is missing, and otherwise
+/// the ACL in use.
+fn wrong_acl_subject(
+    context: &CheckContext<'_>,
+    lookup: &ResourceIndex<'_>,
+    own_key: &ResourceKey,
+    used_id: &str,
+) -> FindingSubject {
+    let unnamed = || FindingSubject { kind: Some(Kind::NetworkAcl), id: used_id.to_owned(), name: String::new() };
+    if lookup.by_key(own_key).is_none() {
+        context.resource(Kind::NetworkAcl, &own_key.role).map_or_else(unnamed, FindingSubject::missing)
+    } else {
+        lookup.by_id(Kind::NetworkAcl, used_id).map_or_else(unnamed, FindingSubject::of)
     }
 }
 

@@ -218,6 +218,7 @@ fn check_extra_cidr_blocks(check: &Check, found: &ObservedResource) -> Vec<Findi
     }]
 }
 
+/// Reports that the VPC's DNS settings or CIDR block differ from the desired ones, if the plan has a repair for it.
 fn check_vpc_attributes(
     check: &Check,
     context: &CheckContext<'_>,
@@ -253,34 +254,35 @@ fn check_subnets(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for zone in context.network.zones() {
         for tier in SubnetTier::BOTH {
-            let role = tier.subnet_role(zone);
-            let Some(resource) = context.resource(Kind::Subnet, &role) else { continue };
-            let repair_keys = vec![resource.key.clone()];
-            let Some(found) = lookup.by_key(&resource.key) else {
-                let defect = NetworkDefect::NoSubnet { name: &resource.name, zone: zone.name.as_str() };
-                findings.push(Finding {
-                    desired: repair_keys,
-                    ..check.finding(FindingSubject::missing(resource), &[&role], &defect)
-                });
-                continue;
-            };
-
-            if let (Spec::Subnet(actual), Spec::Subnet(expected)) = (&found.spec, &resource.spec)
-                && (actual.cidr, &actual.zone) != (expected.cidr, &expected.zone)
-            {
-                let defect =
-                    NetworkDefect::SubnetElsewhere { role: &role, id: &found.id, found: actual, desired: expected };
-                let because = vec![found.id.clone()];
-                findings.push(Finding {
-                    because,
-                    desired: repair_keys,
-                    ..check.finding(FindingSubject::of(found), &[&role], &defect)
-                });
-            }
+            findings.extend(check_subnet(check, context, &lookup, &tier.subnet_role(zone), zone));
         }
     }
-
     findings
+}
+
+/// Reports the desired subnet with this role if it is missing or has the wrong CIDR block or zone.
+fn check_subnet(
+    check: &Check,
+    context: &CheckContext<'_>,
+    lookup: &ResourceIndex<'_>,
+    role: &str,
+    zone: &AwsZone,
+) -> Option<Finding> {
+    let resource = context.resource(Kind::Subnet, role)?;
+    let repair_keys = vec![resource.key.clone()];
+    let Some(found) = lookup.by_key(&resource.key) else {
+        let defect = NetworkDefect::NoSubnet { name: &resource.name, zone: zone.name.as_str() };
+        let finding = check.finding(FindingSubject::missing(resource), &[role], &defect);
+        return Some(Finding { desired: repair_keys, ..finding });
+    };
+
+    let (Spec::Subnet(actual), Spec::Subnet(expected)) = (&found.spec, &resource.spec) else { return None };
+    if actual.cidr == expected.cidr && actual.zone == expected.zone {
+        return None;
+    }
+    let defect = NetworkDefect::SubnetElsewhere { role, id: &found.id, found: actual, desired: expected };
+    let finding = check.finding(FindingSubject::of(found), &[role], &defect);
+    Some(Finding { because: vec![found.id.clone()], desired: repair_keys, ..finding })
 }
 
 /// Reports the internet gateway if it is missing or not attached to the cluster's VPC.
@@ -443,8 +445,20 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
         }];
     };
 
+    check_s3_endpoint_attributes(check, &lookup, resource, found)
+}
+
+/// Reports that the S3 endpoint serves another service, or else that it is detached from some route tables.
+fn check_s3_endpoint_attributes(
+    check: &Check,
+    lookup: &ResourceIndex<'_>,
+    resource: &DesiredResource,
+    found: &ObservedResource,
+) -> Vec<Finding> {
     let Spec::GatewayEndpoint(actual) = &found.spec else { return Vec::new() };
     let Spec::GatewayEndpoint(expected) = &resource.spec else { return Vec::new() };
+
+    let repair_keys = vec![resource.key.clone()];
     let because = vec![found.id.clone()];
     let name = &resource.name;
     let id = &found.id;
@@ -457,17 +471,8 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
         }];
     }
 
-    // A route table that does not exist is skipped, because its absence is reported separately.
-    let is_attached =
-        |table: &ObservedResource| actual.tables.iter().any(|attached| referenced_id(attached) == table.id);
-    let mut detached_tables: Vec<&str> = Vec::new();
-    for key in expected.tables.iter().filter_map(Reference::key) {
-        if let Some(table) = lookup.by_key(key)
-            && !is_attached(table)
-        {
-            detached_tables.push(key.role.as_str());
-        }
-    }
+    let attached_ids: Vec<_> = actual.tables.iter().map(referenced_id).collect();
+    let detached_tables = detached_table_roles(lookup, expected.tables.iter(), &attached_ids);
     if detached_tables.is_empty() {
         return Vec::new();
     }
@@ -478,6 +483,18 @@ fn check_s3_endpoint(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
         desired: repair_keys,
         ..check.finding(FindingSubject::of(found), &detached_tables, &defect)
     }]
+}
+
+/// Returns the roles of the desired route tables that exist but are not among an endpoint's `attached_ids`.
+fn detached_table_roles<'a>(
+    lookup: &ResourceIndex<'_>,
+    desired_tables: impl Iterator<Item = &'a Reference>,
+    attached_ids: &[&str],
+) -> Vec<&'a str> {
+    let keys = desired_tables.filter_map(Reference::key);
+    let detached =
+        keys.filter(|key| lookup.by_key(key).is_some_and(|table| !attached_ids.contains(&table.id.as_str())));
+    detached.map(|key| key.role.as_str()).collect()
 }
 
 /// Reports drift in the interface endpoints, and missing or unwanted rules in their security group.

@@ -109,17 +109,18 @@ fn finding(check: &Check, row: &ReachabilityRow, stop: &FlowBlockage) -> Finding
 /// Reports each forbidden flow of which some packet passes end to end.
 fn check_unintended_flows(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let forbidden_flows = forbidden_rows(context);
-    let passing: Vec<_> = forbidden_flows
-        .iter()
-        .filter_map(|row| {
-            let passing_packet = row.passes?;
-            Some((row, passing_packet))
-        })
-        .collect();
+    let mut passing = Vec::new();
+    for row in &forbidden_flows {
+        if let Some(packet) = row.passes {
+            passing.push((row, packet));
+        }
+    }
+
     // A finding about security group rules already explains why forbidden packets pass.
     if passing.is_empty() || has_findings_in(context, &[Topic::SgRules]) {
         return Vec::new();
     }
+
     let findings = passing.iter().map(|(row, packet)| {
         let subject = FindingSubject { kind: None, id: row.to.clone(), name: row.to.clone() };
         let fingerprint_item = format!("{}/{}/{}", row.from, row.to, service_label(packet));

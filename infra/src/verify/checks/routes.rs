@@ -173,11 +173,7 @@ fn wrong_table_finding(
     let roles: Vec<String> = subnets.iter().map(|subnet| subnet.side.subnet_role(subnet.zone)).collect();
 
     let own_table = lookup.by_key(&resource.key);
-    let mut repair_keys =
-        if own_table.is_none() { missing_table_repair_keys(lookup, &resource.key) } else { Vec::new() };
-    let associations = roles.iter().map(|role| ResourceKey::new(Kind::RouteTableAssociation, role.clone()));
-    repair_keys.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
-
+    let repair_keys = association_repair_keys(lookup, &resource.key, &roles);
     let defect = NetworkDefect::OtherTable { subnets: &roles, table: used_table, desired: &resource.name };
     let subject = if own_table.is_none() { FindingSubject::missing(resource) } else { FindingSubject::of(first.found) };
     Some(Finding {
@@ -187,6 +183,18 @@ fn wrong_table_finding(
         desired: repair_keys,
         ..check.finding(subject, &roles, &defect)
     })
+}
+
+/// Returns the resources to repair so that the subnets use `table`, which is created first if it is missing.
+fn association_repair_keys(
+    lookup: &ResourceIndex<'_>,
+    table: &ResourceKey,
+    subnet_roles: &[String],
+) -> Vec<ResourceKey> {
+    let mut keys = if lookup.by_key(table).is_none() { missing_table_repair_keys(lookup, table) } else { Vec::new() };
+    let associations = subnet_roles.iter().map(|role| ResourceKey::new(Kind::RouteTableAssociation, role.clone()));
+    keys.extend(associations.filter(|key| lookup.repair_step(key).is_some()));
+    keys
 }
 
 /// Returns the resources to repair when a route table is missing: the table, its routes and its gateway endpoint.

@@ -98,42 +98,48 @@ fn check_manager_tags(check: &Check, context: &CheckContext<'_>) -> Vec<Finding>
         }
     }
 
-    let finding_if_any = |resources: &[&MatchedResource<'_>], fingerprint_suffix: &str, defect: &ResourceDefect<'_>| {
-        let first = resources.first()?;
-        let fingerprint_item = format!("{}/{fingerprint_suffix}", context.network.cluster());
-        let because = resources.iter().map(|kept| kept.found.id.clone()).collect();
-        Some(Finding { because, ..check.finding(FindingSubject::kept(first), &[fingerprint_item], defect) })
-    };
     let total = context.compared.kept.len();
 
     let managers = other_managers.into_iter().collect();
     let defect = ResourceDefect::OtherManagers { count: managed_by_others.len(), total, managers };
-    let mut findings = Vec::from_iter(finding_if_any(&managed_by_others, "writers", &defect));
+    let mut findings = Vec::from_iter(shared_finding(check, context, &managed_by_others, "writers", &defect));
 
     let defect = ResourceDefect::NoManager { count: untagged.len(), total };
-    if let Some(finding) = finding_if_any(&untagged, "no-writer", &defect) {
+    if let Some(finding) = shared_finding(check, context, &untagged, "no-writer", &defect) {
         let repair_keys = untagged.iter().map(|kept| kept.resource.key.clone()).collect();
         findings.push(Finding { desired: repair_keys, severity: Severity::Low, ..finding });
     }
     findings
 }
 
+/// Builds one finding for all `resources`, with the first as its subject. Returns `None` if there are none.
+fn shared_finding(
+    check: &Check,
+    context: &CheckContext<'_>,
+    resources: &[&MatchedResource<'_>],
+    fingerprint_suffix: &str,
+    defect: &ResourceDefect<'_>,
+) -> Option<Finding> {
+    let first = resources.first()?;
+    let fingerprint_item = format!("{}/{fingerprint_suffix}", context.network.cluster());
+    let because = resources.iter().map(|resource| resource.found.id.clone()).collect();
+    Some(Finding { because, ..check.finding(FindingSubject::kept(first), &[fingerprint_item], defect) })
+}
+
 /// Reports duplicates of the resource that the planner keeps, which is the one in use. Rules that allow the same
 /// traffic twice do not count.
 fn check_duplicates(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let keys = keys_by_id(context);
-    let is_for_this_check = |duplicate: &&DuplicateResource<'_>| {
-        owners::duplicate_resource_owner(duplicate.found.kind()) == DriftOwner::Check(check.id)
-    };
-    let to_finding = |duplicate: &DuplicateResource<'_>| {
-        let kind = duplicate.found.kind();
-        let found = duplicate.found;
-        let kept = duplicate.kept;
-        let key = keys.get(&(kind, kept.id.as_str()))?;
-        let defect = ResourceDefect::Duplicate { found, kept };
-        let subject = FindingSubject::named(found, &kept.name);
-        Some(Finding { because: vec![found.id.clone()], ..check.finding(subject, &[format!("{key}/second")], &defect) })
-    };
     let duplicates = &context.compared.seconds;
-    duplicates.iter().filter(is_for_this_check).filter_map(to_finding).collect()
+    let mut findings = Vec::new();
+    for &DuplicateResource { found, kept } in duplicates {
+        let is_for_this_check = owners::duplicate_resource_owner(found.kind()) == DriftOwner::Check(check.id);
+        if is_for_this_check && let Some(kept_key) = keys.get(&(found.kind(), kept.id.as_str())) {
+            let defect = ResourceDefect::Duplicate { found, kept };
+            let subject = FindingSubject::named(found, &kept.name);
+            let finding = check.finding(subject, &[format!("{kept_key}/second")], &defect);
+            findings.push(Finding { because: vec![found.id.clone()], ..finding });
+        }
+    }
+    findings
 }

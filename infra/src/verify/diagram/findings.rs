@@ -39,7 +39,7 @@ pub(super) struct PacketPath {
     pub(super) to: Role,
     pub(super) is_dropped: bool,
     /// Whether the finding is that the packet is blocked, rather than that it is admitted.
-    is_needed: bool,
+    is_wrongly_blocked: bool,
 }
 
 pub(super) fn tone(finding: &Finding) -> Tone {
@@ -51,7 +51,7 @@ pub(super) fn tone(finding: &Finding) -> Tone {
     }
 }
 
-/// Returns the findings that the picture shows, open ones first.
+/// Numbers the most urgent findings from 1, and finds the path of each sample packet if there is a traffic `matrix`.
 pub(super) fn number<'a>(
     report: Option<&'a VerifyDocument>,
     network: &Network,
@@ -61,8 +61,10 @@ pub(super) fn number<'a>(
     findings.sort_by_key(|finding| std::cmp::Reverse(tone(finding)));
 
     let numbered = findings.into_iter().take(MAX_FINDINGS).zip(1..).map(|(finding, number)| {
-        let path =
-            finding.witness.as_ref().zip(matrix).and_then(|(witness, matrix)| PacketPath::of(witness, network, matrix));
+        let path = match (&finding.witness, matrix) {
+            (Some(witness), Some(matrix)) => PacketPath::of(witness, network, matrix),
+            _ => None,
+        };
         NumberedFinding { finding, number, tone: tone(finding), path, is_placed: false }
     });
     numbered.collect()
@@ -89,45 +91,33 @@ fn has_port(entry: &TrafficEntry, packet: &Packet) -> bool {
     })
 }
 
+fn is_to_intended_port(matrix: &TrafficMatrix, packet: &Packet) -> bool {
+    let is_intended = |entry: &TrafficEntry| matches!(entry.state, TrafficState::Allowed | TrafficState::Blocked);
+    matrix.entries.iter().any(|entry| is_intended(entry) && has_port(entry, packet))
+}
+
 impl PacketPath {
     /// Finds the sender and receiver of a finding's sample packet. Returns `None` if the picture lacks either.
     fn of(witness: &Witness, network: &Network, matrix: &TrafficMatrix) -> Option<Self> {
         let packet = witness.packet?;
-        let is_request = |packet: &Packet| {
-            let mut intended = matrix
-                .entries
-                .iter()
-                .filter(|entry| matches!(entry.state, TrafficState::Allowed | TrafficState::Blocked));
-            intended.any(|entry| has_port(entry, packet))
-        };
+        let is_request = |packet: &Packet| is_to_intended_port(matrix, packet);
         // A blocked packet may be the reply to an intended request. The picture then shows that request.
         let is_reply = !witness.passes && !is_request(&packet) && is_request(&packet.reply());
         let request = if is_reply { packet.reply() } else { packet };
 
         let source = matrix.sources.iter().position(|source| source.packets.contains(&request))?;
-        let is_from_inside = !matrix.sources[source].kind.is_outside_vpc();
-        let leaves_vpc = !IpNet::V4(network.vpc()).contains(&request.destination);
-        // Blocked HTTPS from a node is a call to an AWS service. Its address is ambiguous, because VPC endpoints share
-        // their subnets with the load balancer or the nodes.
-        let calls_service =
-            matrix.sources[source].kind == SourceKind::Nodes && !witness.passes && request.destination_port == HTTPS;
-        let to = match receiver(request.destination, network, matrix) {
-            _ if calls_service => Role::Outbound,
-            Some(role) => role,
-            None if is_from_inside && leaves_vpc => Role::Outbound,
-            None => return None,
-        };
+        let to = request_target(&request, matrix.sources[source].kind, witness, network, matrix)?;
 
         // `passes` is about the finding's own layer, and `arrives` about the whole path, if that was traced.
         let is_dropped = !witness.arrives.unwrap_or(witness.passes);
         let is_wrongly_blocked = !witness.passes;
-        Some(Self { request, source, to, is_dropped, is_needed: is_wrongly_blocked })
+        Some(Self { request, source, to, is_dropped, is_wrongly_blocked })
     }
 
     /// Whether a violation in the matrix is of the same kind, and has this packet's port.
     pub(super) fn is_about(&self, entry: &TrafficEntry) -> bool {
         entry.to == self.to
-            && (entry.state == TrafficState::Blocked) == self.is_needed
+            && (entry.state == TrafficState::Blocked) == self.is_wrongly_blocked
             && has_port(entry, &self.request)
     }
 
@@ -137,19 +127,33 @@ impl PacketPath {
     }
 }
 
-/// Returns the role that has an address, or that lives in its subnet.
+/// Returns where the picture shows the request of a finding's `witness` going, or `None` if it has no such place.
+fn request_target(
+    request: &Packet,
+    sender: SourceKind,
+    witness: &Witness,
+    network: &Network,
+    matrix: &TrafficMatrix,
+) -> Option<Role> {
+    let is_from_inside = !sender.is_outside_vpc();
+    let leaves_vpc = !IpNet::V4(network.vpc()).contains(&request.destination);
+    // Blocked HTTPS from a node is a call to an AWS service. Its address is ambiguous, because VPC endpoints share
+    // their subnets with the load balancer or the nodes.
+    let calls_service = sender == SourceKind::Nodes && !witness.passes && request.destination_port == HTTPS;
+    match receiver(request.destination, network, matrix) {
+        _ if calls_service => Some(Role::Outbound),
+        Some(role) => Some(role),
+        None if is_from_inside && leaves_vpc => Some(Role::Outbound),
+        None => None,
+    }
+}
+
+/// Returns whether `address` belongs to the load balancer or the nodes. Its subnet decides, unless it is a known
+/// address of the load balancer.
 fn receiver(address: IpAddr, network: &Network, matrix: &TrafficMatrix) -> Option<Role> {
-    const DOCUMENTATION_PREFIX: [u16; 2] = [0x2001, 0xdb8];
     const HOSTS_RESERVED_BY_AWS: usize = 3;
 
-    // For a member without IPv6, the checks embed its IPv4 address in the documentation prefix. This undoes that.
-    let address = match address {
-        IpAddr::V6(address) if address.segments()[..2] == DOCUMENTATION_PREFIX => {
-            let [.., a, b, c, d] = address.octets();
-            IpAddr::from([a, b, c, d])
-        }
-        other => other,
-    };
+    let address = unwrap_embedded_ipv4(address);
     let mut owners =
         matrix.sources.iter().filter(|source| source.addresses.iter().any(|block| block.contains(&address)));
     if owners.any(|source| source.kind == SourceKind::Balancer) {
@@ -172,6 +176,19 @@ fn receiver(address: IpAddr, network: &Network, matrix: &TrafficMatrix) -> Optio
     })
 }
 
+/// For a host without IPv6, the checks embed its IPv4 address in the IPv6 documentation prefix. This undoes that.
+fn unwrap_embedded_ipv4(address: IpAddr) -> IpAddr {
+    const DOCUMENTATION_PREFIX: [u16; 2] = [0x2001, 0xdb8];
+
+    match address {
+        IpAddr::V6(address) if address.segments()[..2] == DOCUMENTATION_PREFIX => {
+            let [.., a, b, c, d] = address.octets();
+            IpAddr::from([a, b, c, d])
+        }
+        other => other,
+    }
+}
+
 /// Lists the findings, and marks the resources of those that no wire shows.
 pub(super) fn add(
     scene: &mut Scene,
@@ -179,8 +196,8 @@ pub(super) fn add(
     findings: &[NumberedFinding<'_>],
     report: Option<&VerifyDocument>,
 ) {
-    for NumberedFinding { finding, number, tone, is_placed, .. } in findings {
-        if !is_placed && let Some(key) = resource_key(finding, inventory) {
+    for NumberedFinding { finding, number, tone, is_placed: is_on_wire, .. } in findings {
+        if !is_on_wire && let Some(key) = resource_key(finding, inventory) {
             // A part has room for one number, so it keeps that of its first finding.
             for part in parts_of(scene, inventory.network, key).into_iter().filter(|part| part.finding.is_none()) {
                 part.tone = *tone;

@@ -97,16 +97,21 @@ impl<'a> Inventory<'a> {
             Spec::InternetGateway(gateway) if gateway.vpc.is_none() => Some("detached".to_owned()),
             Spec::LoadBalancer(balancer) => {
                 let mut words = vec![if balancer.internet_facing { "public" } else { "internal" }.to_owned()];
-                for listener in self.seen.snapshot.observed.of(Kind::Listener) {
-                    if let Spec::Listener(listener) = &listener.spec {
-                        words.push(format!("{} {}", listener.protocol, listener.port));
-                    }
-                }
+                words.extend(self.listener_labels());
                 words.extend(balancer.alias.as_ref().map(|alias| alias.name.clone()));
                 Some(words.join(", "))
             }
             _ => None,
         }
+    }
+
+    /// Returns the protocol and port of each of the load balancer's listeners.
+    fn listener_labels(&self) -> Vec<String> {
+        let labels = self.seen.snapshot.observed.of(Kind::Listener).filter_map(|found| match &found.spec {
+            Spec::Listener(listener) => Some(format!("{} {}", listener.protocol, listener.port)),
+            _ => None,
+        });
+        labels.collect()
     }
 
     fn zone(&self, index: usize) -> Zone {
@@ -143,7 +148,7 @@ impl<'a> Inventory<'a> {
         drawn
     }
 
-    /// Returns the cluster's instances in a zone that the specification does not have.
+    /// Returns the cluster's instances that are in this zone but not in the specification.
     fn surplus_nodes(&self, zone: &AwsZone) -> Vec<Part> {
         let mut nodes = Vec::new();
         for found in self.seen.snapshot.observed.of(Kind::Instance) {
@@ -207,6 +212,7 @@ impl<'a> Inventory<'a> {
                 gateways.insert(id);
             }
         }
+        // Without a known gateway, the second line of the card continues its title.
         if gateways.is_empty() {
             gateways.insert("of the VPC's owner".to_owned());
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use ipnet::IpNet;
 use packets::{PacketBlock, PacketSet, all_addresses};
 
-use super::drawing::scene::{Label, Link, Origin, Scene, Tone};
+use super::drawing::scene::{Label, Link, Origin, Part, Scene, Tone};
 use super::findings::{NumberedFinding, PacketPath};
 use super::parts::Inventory;
 use crate::network::ProtocolPorts;
@@ -66,16 +66,29 @@ fn label_and_place_finding(entry: &TrafficEntry, findings: &mut [NumberedFinding
     let has_cause = is_blocked && findings.iter().any(|finding| finding.tone == Tone::Bad && finding.may_block());
     label.tone = if has_cause { Tone::Bad } else { Tone::Warning };
 
-    let related = findings.iter_mut().filter(|finding| finding.path.as_ref().is_some_and(|path| path.is_about(entry)));
-    let mut related: Vec<&mut NumberedFinding<'_>> = related.collect();
-    // Among findings about the same ports, one whose sample packet belongs to this entry sorts first.
-    related.sort_by_key(|finding| !finding.path.as_ref().is_some_and(|path| entry.packets.contains(&path.request)));
-    if let Some(finding) = related.first_mut() {
+    if let Some(index) = closest_finding(entry, findings) {
+        let finding = &mut findings[index];
         finding.is_placed = true;
         label.tone = finding.tone.max(Tone::Warning);
         label.finding = Some(finding.number);
     }
     label
+}
+
+/// Returns the index of the first finding about the entry's ports, preferring one whose sample packet is in the entry.
+fn closest_finding(entry: &TrafficEntry, findings: &[NumberedFinding<'_>]) -> Option<usize> {
+    let mut first_about_ports = None;
+    for (index, finding) in findings.iter().enumerate() {
+        if let Some(path) = &finding.path
+            && path.is_about(entry)
+        {
+            if entry.packets.contains(&path.request) {
+                return Some(index);
+            }
+            first_about_ports = first_about_ports.or(Some(index));
+        }
+    }
+    first_about_ports
 }
 
 const fn origin(kind: SourceKind) -> Origin {
@@ -179,7 +192,7 @@ impl Wiring<'_> {
         }
     }
 
-    /// Draws the packet of a finding that no entry shows. Returns whether the picture has its path.
+    /// Draws the packet of a finding that no entry of the matrix shows. Returns whether it was drawn.
     fn add_packet(&mut self, finding: &NumberedFinding<'_>) -> bool {
         let Some(path) = &finding.path else { return false };
         let needs_attention = finding.tone > Tone::Normal;
@@ -187,15 +200,25 @@ impl Wiring<'_> {
             return false;
         }
 
-        let PacketPath { request, source, to, is_dropped, .. } = *path;
+        let PacketPath { source, is_dropped, .. } = *path;
         let label =
             Label { text: ports_label(&path.traffic()), tone: finding.tone, is_dropped, finding: Some(finding.number) };
+        let Some(link) = self.link_of_packet(finding, path) else { return false };
+
+        self.add_from(source, link, label);
+        true
+    }
+
+    /// Returns the link on which a finding's packet travels, or `None` if the picture has no such link.
+    fn link_of_packet(&self, finding: &NumberedFinding<'_>, path: &PacketPath) -> Option<Link> {
+        let PacketPath { request, source, to, is_dropped, .. } = *path;
+        let is_in_existing_vpc = self.inventory.network.vpc_id().is_some();
         let zones = self.inventory.network.zones();
         let zone_of = |address| zones.iter().position(|zone| IpNet::V4(zone.private).contains(&address));
         let kind = self.matrix.sources[source].kind;
 
-        let link = match (to, kind) {
-            (Role::Outbound, _) if self.inventory.network.vpc_id().is_some() => Some(Link::Services),
+        match (to, kind) {
+            (Role::Outbound, _) if is_in_existing_vpc => Some(Link::Services),
             // A packet that takes a wrong route does not pass the gateway.
             (Role::Outbound, _) if finding.is_about_routes() && !is_dropped => None,
             (Role::Outbound, _) => zone_of(request.source).map(Link::Egress),
@@ -204,11 +227,7 @@ impl Wiring<'_> {
             (Role::Nodes, _) => Some(Link::ToNodes(origin(kind))),
             (Role::LoadBalancer, _) if self.scene.balancer.is_none() => None,
             (Role::LoadBalancer, _) => Some(Link::ToBalancer(origin(kind))),
-        };
-        let Some(link) = link else { return false };
-
-        self.add_from(source, link, label);
-        true
+        }
     }
 
     fn add_from(&mut self, source: usize, link: Link, label: Label) {
@@ -220,7 +239,7 @@ impl Wiring<'_> {
     }
 
     fn add_label(&mut self, link: Link, label: Label) {
-        // A single node has no peer.
+        // A single node has no peer, so normal traffic between nodes is not drawn for it.
         if link == Link::Peers && self.inventory.network.nodes().len() == 1 && label.tone == Tone::Normal {
             return;
         }
@@ -243,21 +262,14 @@ impl Wiring<'_> {
         }
     }
 
+    /// Adds the cards of the senders outside the cluster.
     fn add_senders(&mut self) {
-        let card = |title, links: &[Link]| {
-            let mut sources: Vec<usize> =
-                links.iter().filter_map(|link| self.senders.get(link)).flat_map(BTreeMap::keys).copied().collect();
-            sources.sort_unstable();
-            sources.dedup();
-            let lines: Vec<String> = sources.iter().map(|index| describe(&self.matrix.sources[*index])).collect();
-            (!lines.is_empty()).then(|| self.inventory.part(title, &lines))
-        };
-        let both = |origin| [Link::ToBalancer(origin), Link::ToNodes(origin)];
+        let links_from = |origin| [Link::ToBalancer(origin), Link::ToNodes(origin)];
 
-        let internet = card("Internet", &both(Origin::Internet));
-        let networks = card("Private networks", &both(Origin::Networks));
-        let vpc_clients = card("Clients in the VPC", &[Link::ToBalancer(Origin::Vpc)]);
-        let vpc_hosts = card("Hosts in the VPC", &[Link::ToNodes(Origin::Vpc)]);
+        let internet = self.sender_card("Internet", &links_from(Origin::Internet));
+        let networks = self.sender_card("Private networks", &links_from(Origin::Networks));
+        let vpc_clients = self.sender_card("Clients in the VPC", &[Link::ToBalancer(Origin::Vpc)]);
+        let vpc_hosts = self.sender_card("Hosts in the VPC", &[Link::ToNodes(Origin::Vpc)]);
 
         // A scene with an internet gateway already has a plain card for the internet, kept if there is no sender.
         if internet.is_some() {
@@ -268,6 +280,17 @@ impl Wiring<'_> {
         self.scene.vpc_hosts = vpc_hosts;
     }
 
+    /// Returns a card that lists each source that sends on these links, or `None` if there is none.
+    fn sender_card(&self, title: &str, links: &[Link]) -> Option<Part> {
+        let mut sources: Vec<usize> =
+            links.iter().filter_map(|link| self.senders.get(link)).flat_map(BTreeMap::keys).copied().collect();
+        sources.sort_unstable();
+        sources.dedup();
+        let lines: Vec<String> = sources.iter().map(|index| describe(&self.matrix.sources[*index])).collect();
+        (!lines.is_empty()).then(|| self.inventory.part(title, &lines))
+    }
+
+    /// Lists each sender's ports in a note, for the wires whose senders differ in ports or whose labels may not fit.
     fn add_notes(&mut self) {
         let mut notes = Vec::new();
         for (link, senders) in &self.senders {

@@ -127,20 +127,22 @@ impl RoutedSenders {
         };
         let certain = senders(|target| matches!(target, NextHop::InternetGateway(_)));
 
-        // A destination that is no CIDR block is a prefix list, which may hold any sender. That does not matter for NAT
-        // gateways and VPC endpoints (`vpce-`), through which no connection comes in.
-        let is_unresolved = |(destination, target): (&String, &RouteTarget)| match target {
-            RouteTarget::NatGateway(_) => false,
-            RouteTarget::Other(id) if id.starts_with("vpce-") => false,
-            _ => destination.parse::<IpNet>().is_err(),
-        };
-        let possible = if routes.iter().any(is_unresolved) {
+        let possible = if routes.iter().any(|(destination, target)| may_answer_any_sender(destination, target)) {
             PacketSet::all()
         } else {
+            // The path behind another target, such as a firewall or a transit gateway, is not known.
             certain.union(&senders(|target| matches!(target, NextHop::Other(_))))
         };
         Self { certain, possible }
     }
+}
+
+/// Whether a route's destination is a prefix list, which may hold any sender, and its target may let connections in.
+fn may_answer_any_sender(destination: &str, target: &RouteTarget) -> bool {
+    let is_prefix_list = destination.parse::<IpNet>().is_err();
+    let is_vpc_endpoint = matches!(target, RouteTarget::Other(id) if id.starts_with("vpce-"));
+    let is_outbound_only = is_vpc_endpoint || matches!(target, RouteTarget::NatGateway(_));
+    is_prefix_list && !is_outbound_only
 }
 
 /// The packets from the internet that get as far as a member's security groups.
@@ -189,19 +191,23 @@ impl<'a> ArrivalTracer<'a> {
             }
         }
 
-        // A member whose groups are unknown may use any group, so the tracer remembers what may reach such members.
-        // `follow` reports the packets that nothing stops before them as `Unknown`.
         let tracer = Self { index, tables, acls, reaching_unassigned: PacketSet::none() };
+        Self { reaching_unassigned: tracer.packets_reaching_unassigned(), ..tracer }
+    }
+
+    /// Returns the packets that may reach a member whose groups are unknown, and which may therefore use any group.
+    fn packets_reaching_unassigned(&self) -> PacketSet {
         let mut reaching = Vec::new();
-        for member in distinct_members(index.inventory.members.iter().filter(|member| member.groups.is_none())) {
+        for member in distinct_members(self.index.inventory.members.iter().filter(|member| member.groups.is_none())) {
             for family in IpFamily::BOTH {
-                let (packets, arrival) = tracer.follow(member, from_sources(family.addresses()), family);
+                let (packets, arrival) = self.follow(member, from_sources(family.addresses()), family);
+                // For such a member, `Unknown` means that no layer stops the packets.
                 if arrival == Arrival::Unknown {
                     reaching.push(packets);
                 }
             }
         }
-        Self { reaching_unassigned: PacketSet::union_of(&reaching), ..tracer }
+        PacketSet::union_of(&reaching)
     }
 
     /// The packets that reach any of these members.
@@ -261,6 +267,7 @@ impl<'a> ArrivalTracer<'a> {
     }
 
     /// The packets that reach any of these members at its own public address.
+    /// `public` decides whether a member counts if it is not known to have one.
     pub(super) fn direct_reach(&self, members: &[&'a GroupMember], public: PublicMembers) -> Reach {
         let mut certain = Vec::new();
         let mut possible = Vec::new();
@@ -278,14 +285,7 @@ impl<'a> ArrivalTracer<'a> {
                     continue;
                 }
 
-                let mut unstopped = from_sources(family.addresses());
-                if let Some((_, senders)) = routes {
-                    unstopped = unstopped.intersection(&senders.possible);
-                }
-                if let Some((_, admitted)) = acl {
-                    unstopped = unstopped.intersection(admitted);
-                }
-
+                let unstopped = self.unstopped_packets(member, family);
                 // Arrival is certain only if the address, the ACL and the routes are all known.
                 if addressing == Addressing::Public
                     && acl.is_some()
@@ -299,6 +299,18 @@ impl<'a> ArrivalTracer<'a> {
         Reach { certain: PacketSet::union_of(&certain), possible: PacketSet::union_of(&possible) }
     }
 
+    /// Returns the packets of one family that neither the member's route table nor its ACL is known to stop.
+    fn unstopped_packets(&self, member: &GroupMember, family: IpFamily) -> PacketSet {
+        let mut unstopped = from_sources(family.addresses());
+        if let Some((_, senders)) = self.routes_of(member) {
+            unstopped = unstopped.intersection(&senders.possible);
+        }
+        if let Some((_, admitted)) = self.acl_of(member) {
+            unstopped = unstopped.intersection(admitted);
+        }
+        unstopped
+    }
+
     /// Follows packets of one address family to members of a group, and picks a witness among those that get furthest.
     pub(super) fn trace(
         &self,
@@ -307,21 +319,8 @@ impl<'a> ArrivalTracer<'a> {
         set: &PacketSet,
         family: IpFamily,
     ) -> (Option<Witness>, Arrival<'a>) {
-        let mut outcomes = Vec::new();
-        for &member in members {
-            for (packets, arrival) in self.follow_forwarded(member, set) {
-                outcomes.push((member, packets, arrival));
-            }
-        }
-        for member in distinct_members(members.iter().copied()) {
-            let (packets, arrival) = self.follow(member, set.clone(), family);
-            outcomes.push((member, packets, arrival));
-        }
-
         let has_all_members = self.index.inventory.has_all_members;
-        // The lowest rank is the most likely arrival.
-        let furthest = outcomes.into_iter().min_by_key(|(_, _, arrival)| arrival.rank());
-        let (member, packets, mut arrival) = match furthest {
+        let (member, packets, mut arrival) = match self.furthest_outcome(members, set, family) {
             Some((member, packets, arrival)) => (Some(member), packets, arrival),
             None if has_all_members => (None, set.clone(), Arrival::Unused),
             None => (None, set.clone(), Arrival::Unknown),
@@ -336,6 +335,29 @@ impl<'a> ArrivalTracer<'a> {
 
         let sample = self.sample_packet(packets, member, family);
         (sample.map(|packet| arrival.witness(packet)), arrival)
+    }
+
+    /// Follows `set` to each member, through load balancers and directly. Returns the most likely arrival with its
+    /// member and packets, or `None` if there are no members.
+    fn furthest_outcome(
+        &self,
+        members: &[&'a GroupMember],
+        set: &PacketSet,
+        family: IpFamily,
+    ) -> Option<(&'a GroupMember, PacketSet, Arrival<'a>)> {
+        let mut outcomes = Vec::new();
+        for &member in members {
+            for (packets, arrival) in self.follow_forwarded(member, set) {
+                outcomes.push((member, packets, arrival));
+            }
+        }
+        for member in distinct_members(members.iter().copied()) {
+            let (packets, arrival) = self.follow(member, set.clone(), family);
+            outcomes.push((member, packets, arrival));
+        }
+
+        // The lowest rank is the most likely arrival.
+        outcomes.into_iter().min_by_key(|(_, _, arrival)| arrival.rank())
     }
 
     /// Picks one of the packets: to the member's address, and to an administration or database port if it can.

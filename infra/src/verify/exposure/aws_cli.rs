@@ -61,17 +61,6 @@ pub fn read_described_groups(text: &str) -> Result<Inventory, serde_json::Error>
         *name_counts.entry(group.group_name.clone()).or_default() += 1;
     }
 
-    let group = |DescribedGroup { group_id: id, group_name: name, vpc_id, ip_permissions }| {
-        let is_shared = name_counts.get(&name).is_some_and(|count| *count > 1);
-        let label = if is_shared { format!("{vpc_id}/{name}") } else { name.clone() };
-        let rules = ip_permissions
-            .into_iter()
-            .enumerate()
-            .flat_map(|(number, permission)| permission_rules(&id, number, permission))
-            .collect();
-        InventoryGroup { id, name, label, rules, ..InventoryGroup::default() }
-    };
-
     let gap = if next_token.is_some() {
         Some(InputGap::OnePage)
     } else if security_groups.is_empty() {
@@ -79,7 +68,19 @@ pub fn read_described_groups(text: &str) -> Result<Inventory, serde_json::Error>
     } else {
         None
     };
-    Ok(Inventory { groups: security_groups.into_iter().map(group).collect(), gap, ..Inventory::default() })
+    let groups = security_groups.into_iter().map(|group| inventory_group(group, &name_counts)).collect();
+    Ok(Inventory { groups, gap, ..Inventory::default() })
+}
+
+/// Converts a group. Its label is its name, prefixed with its VPC if several groups have that name.
+fn inventory_group(group: DescribedGroup, name_counts: &BTreeMap<String, usize>) -> InventoryGroup {
+    let DescribedGroup { group_id: id, group_name: name, vpc_id, ip_permissions } = group;
+    let is_name_shared = name_counts.get(&name).is_some_and(|count| *count > 1);
+    let label = if is_name_shared { format!("{vpc_id}/{name}") } else { name.clone() };
+
+    let permissions = ip_permissions.into_iter().enumerate();
+    let rules = permissions.flat_map(|(index, permission)| permission_rules(&id, index, permission)).collect();
+    InventoryGroup { id, name, label, rules, ..InventoryGroup::default() }
 }
 
 /// Returns one rule per peer of the group's permission at index `number`, each with the JSON path that findings cite.

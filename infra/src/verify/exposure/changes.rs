@@ -50,24 +50,33 @@ pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
         }
     }
 
-    // Unchanged rules open traffic too, if the plan newly exposes a member to them.
-    let unseen = blocking_unseen_groups(&after);
-    for exposure in find_exposures(&after, &before, &unseen) {
+    add_exposed_members(&mut changes, &before, &after);
+    changes.sort_by(|left, right| left.group.cmp(&right.group));
+    changes
+}
+
+/// Adds the traffic that unchanged rules open because the plan newly exposes a member to them.
+fn add_exposed_members<'a>(
+    changes: &mut Vec<GroupChange>,
+    before: &'a InventoryIndex<'a>,
+    after: &'a InventoryIndex<'a>,
+) {
+    let groups_outside_input = blocking_unseen_groups(after);
+    for exposure in find_exposures(after, before, &groups_outside_input) {
         let group = &exposure.group.label;
         let rows = exposure_rows(&exposure);
         match changes.iter_mut().find(|change| change.group == *group) {
             Some(change) => change.opens.extend(rows),
             None => {
-                let location = inventory.locations.get(group).cloned();
+                let location = after.inventory.locations.get(group).cloned();
                 changes.push(GroupChange { group: group.clone(), location, opens: rows, closes: Vec::new() });
             }
         }
     }
-
-    changes.sort_by(|left, right| left.group.cmp(&right.group));
-    changes
 }
 
+/// Describes the traffic that a group's rules admit to each member that the plan newly exposes. Traffic is only
+/// possible, not certain, if every rule that admits it has an unknown value.
 fn exposure_rows(exposure: &GroupExposure<'_>) -> Vec<ChangedTraffic> {
     let mut rows = Vec::new();
     for member in &exposure.members {
@@ -129,8 +138,8 @@ fn describe_surplus<'a>(
     rows.dedup();
 }
 
-/// For a peer whose address the plan has yet to create, returns the ports on which `others` may already admit it,
-/// because AWS may assign that address within one of their large blocks.
+/// Returns the ports on which the rules in `others` may already admit an `Own` peer, an address that the plan has yet
+/// to create: AWS may assign it within one of their large blocks. The set is empty for any other peer.
 fn ports_that_may_admit(peer: &RulePeer, others: &[ParsedRule<'_>]) -> PacketSet {
     let RulePeer::Own { is_public, .. } = peer else { return PacketSet::none() };
     let is_in_same_address_space = |block: &IpNet| {
@@ -154,6 +163,7 @@ fn packets_of<'a>(rules: impl Iterator<Item = &'a ParsedRule<'a>>) -> PacketSet 
 }
 
 /// Describes one row of opened or closed traffic, with its sensitive peers and ports hidden.
+/// `certain` is false if the change depends on an unknown value.
 fn describe(
     row: &RuleTraffic,
     peer: &str,
@@ -161,7 +171,7 @@ fn describe(
     certain: bool,
     redaction: &Redaction,
 ) -> ChangedTraffic {
-    let (peers, shown) = match peer {
+    let (peers, peers_text) = match peer {
         _ if redaction.hides_peers(row) => (vec![SENSITIVE.to_owned()], format!("some addresses {SENSITIVE}")),
         CIDR_PEER_NAME => {
             (row.remotes.iter().map(ToString::to_string).collect(), describe_sources(&row.remotes).join(", "))
@@ -171,7 +181,7 @@ fn describe(
     let preposition = if direction == Direction::In { "from" } else { "to" };
     let ports = if row.ports_label() == "all" { "all traffic".to_owned() } else { row.to_string() };
     ChangedTraffic {
-        summary: format!("{} {preposition} {shown}", redaction.ports(ports)),
+        summary: format!("{} {preposition} {peers_text}", redaction.ports(ports)),
         direction,
         protocols: if redaction.hides_ports { None } else { Some(row.protocols.clone().into_inner()) },
         ports: if redaction.hides_ports { None } else { Some(row.ports.clone().into_inner()) },

@@ -58,18 +58,12 @@ impl Grant<'_> {
             {
                 part.packets = part.packets.difference(&granted);
                 has_removed_packets = true;
-                // A grant for another check is still reported as unused if it covers only informational packets.
+                // Informational packets of another check's finding are no reason to keep this grant.
                 is_used |= self.check == finding.id || part.severity > Severity::Info;
             }
         }
 
-        // An unknown finding fails the run at any severity. Once its severe packets are granted, the informational rest
-        // is ignored, so that it needs no waiver of its own.
-        let ignores_info = finding.status == FindingStatus::Unknown && finding.severity > Severity::Info;
-        let counts = |part: &&TrafficPart| !ignores_info || part.severity > Severity::Info;
-        let remaining_parts = traffic.parts.iter().filter(|part| !part.packets.is_empty());
-        let remaining_severity = remaining_parts.filter(counts).map(|part| part.severity).max();
-
+        let remaining_severity = remaining_severity(finding);
         finding.severity = remaining_severity.unwrap_or(finding.severity);
         GrantEffect { is_used, accepts: has_removed_packets && remaining_severity.is_none() }
     }
@@ -88,17 +82,36 @@ impl Grant<'_> {
             // A severity above info means that the part has more than a few sources.
             GrantedPeers::Few => (part.severity == Severity::Info).then(|| self.packets.clone()),
             GrantedPeers::Named(name) => (*name == part.peer).then(|| self.packets.clone()),
-            // A baseline stores masks in place of sensitive peers. Each stands for a name or for a CIDR block.
-            GrantedPeers::Masked(masks) => {
-                let is_named_peer = part.peer != CIDR_PEER_NAME;
-                if is_named_peer && masks.contains(mask_name(&part.peer).as_str()) {
-                    return Some(self.packets.clone());
-                }
-                let granted = self.packets.intersection(&from_sources(select_masked(sources, masks)));
-                if granted.overlaps(&part.packets) { Some(granted) } else { None }
-            }
+            GrantedPeers::Masked(masks) => self.packets_for_masks(masks, part, sources),
         }
     }
+
+    /// Returns the packets that this grant accepts from the peers behind `masks`, or `None` if the part has no such
+    /// peer. A baseline stores a mask in place of a sensitive peer's name or CIDR block.
+    fn packets_for_masks(
+        &self,
+        masks: &BTreeSet<&str>,
+        part: &TrafficPart,
+        sources: &BTreeSet<IpNet>,
+    ) -> Option<PacketSet> {
+        let is_named_peer = part.peer != CIDR_PEER_NAME;
+        if is_named_peer && masks.contains(mask_name(&part.peer).as_str()) {
+            return Some(self.packets.clone());
+        }
+        let granted = self.packets.intersection(&from_sources(select_masked(sources, masks)));
+        if granted.overlaps(&part.packets) { Some(granted) } else { None }
+    }
+}
+
+/// Returns the highest severity of the finding's packets that still need a grant, or `None` if none do.
+fn remaining_severity(finding: &Finding) -> Option<Severity> {
+    let parts = &finding.traffic.as_ref()?.parts;
+    let highest = parts.iter().filter(|part| !part.packets.is_empty()).map(|part| part.severity).max()?;
+
+    // A finding with the status `Unknown` fails the run at any severity. Once its severe packets are granted, the
+    // informational rest is ignored, so that it needs no waiver of its own.
+    let ignores_info = finding.status == FindingStatus::Unknown && finding.severity > Severity::Info;
+    if ignores_info && highest == Severity::Info { None } else { Some(highest) }
 }
 
 /// Whether a waiver must name the finding's sources. Its fingerprint stays the same however large they become.
@@ -175,14 +188,7 @@ impl<'a> WaiverGrants<'a> {
             return Self(Vec::new());
         }
 
-        // The resource may be a whole fingerprint, a group, or a group with ports. Each reading gets a grant.
-        let resource = resource.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or(resource);
-        let mut grants = vec![(resource, within_class(check, PacketSet::all()))];
-        if may_select_ports(check, resource) {
-            let ranges = split_ports(resource, all_addresses()).into_iter();
-            grants.extend(ranges.map(|(group, range)| (group, range_packets(check, &range))));
-        }
-
+        let readings = resource_readings(check, resource);
         let (peers, from_waived_sources) = match sources {
             Some(blocks) => (GrantedPeers::Named(CIDR_PEER_NAME), from_sources(blocks)),
             // A waiver for a few unnamed sources must stop applying when the port is opened to many.
@@ -194,7 +200,7 @@ impl<'a> WaiverGrants<'a> {
             peers: peers.clone(),
             packets: packets.intersection(&from_waived_sources),
         };
-        Self(grants.iter().map(|(group, packets)| (*group, grant(packets))).collect())
+        Self(readings.iter().map(|(group, packets)| (*group, grant(packets))).collect())
     }
 
     /// The grants that name the finding's group.
@@ -205,6 +211,18 @@ impl<'a> WaiverGrants<'a> {
         };
         self.0.iter().filter(|(group, _)| names_group(group)).map(|(_, grant)| grant).collect()
     }
+}
+
+/// Returns each group that a waiver's resource may name, with the packets that it then selects. The resource is `GROUP`
+/// or `GROUP/PORTS`, and starts with `CHECK/` if it is a whole fingerprint.
+fn resource_readings<'a>(check: &str, resource: &'a str) -> Vec<(&'a str, PacketSet)> {
+    let resource = resource.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or(resource);
+    let mut readings = vec![(resource, within_class(check, PacketSet::all()))];
+    if may_select_ports(check, resource) {
+        let ranges = split_ports(resource, all_addresses()).into_iter();
+        readings.extend(ranges.map(|(group, range)| (group, range_packets(check, &range))));
+    }
+    readings
 }
 
 /// The grants of a baseline with their fingerprints, by group label. Those of `denied` rows are found by fingerprint.
@@ -229,10 +247,7 @@ impl<'a> BaselineGrants<'a> {
             for (key, range) in keyed_ranges {
                 let grants = match records.get(fingerprint) {
                     Some(records) => recorded_grants(check, records, &range.remotes),
-                    // Release 0.3.0 wrote no records. Its entries grant their ports to every source, unless they are
-                    // redacted.
-                    None if item.contains(SENSITIVE) => Vec::new(),
-                    None => vec![Grant { check, peers: GrantedPeers::Any, packets: range_packets(check, &range) }],
+                    None => unrecorded_grants(check, item, &range),
                 };
                 by_key.entry(key).or_default().extend(grants.into_iter().map(|grant| (fingerprint.as_str(), grant)));
             }
@@ -250,35 +265,58 @@ impl<'a> BaselineGrants<'a> {
     }
 }
 
+/// Returns the grants of a baseline entry in the older format, which has only the fingerprint `check/item`. It grants
+/// `range` to every peer, unless the item is redacted.
+fn unrecorded_grants<'a>(check: &'a str, item: &str, range: &RuleTraffic) -> Vec<Grant<'a>> {
+    if item.contains(SENSITIVE) {
+        return Vec::new();
+    }
+    vec![Grant { check, peers: GrantedPeers::Any, packets: range_packets(check, range) }]
+}
+
 /// Parses records such as `tcp/22 from 192.0.2.0/24`. An unreadable record grants nothing. A peer that is recorded by
 /// name or as a mask has no addresses, so it gets the whole address `families`.
 fn recorded_grants<'a>(check: &'a str, records: &'a BTreeSet<String>, families: &[IpNet]) -> Vec<Grant<'a>> {
-    // The key `None` stands for any peer. Sensitive peers are recorded as masks, and are collected separately.
-    let mut by_peer: BTreeMap<Option<&str>, Vec<RuleTraffic>> = BTreeMap::new();
-    let mut masks_by_ports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (ports, peer) in records.iter().filter_map(|record| record.split_once(" from ")) {
-        if peer.starts_with(SENSITIVE) {
-            masks_by_ports.entry(ports).or_default().insert(peer);
-            continue;
-        }
+    let ports_and_peers = records.iter().filter_map(|record| record.split_once(" from "));
+    let (masked, plain): (Vec<_>, Vec<_>) = ports_and_peers.partition(|(_, peer)| peer.starts_with(SENSITIVE));
+    let mut grants = plain_grants(check, &plain, families);
+    grants.extend(masked_grants(check, &masked, families));
+    grants
+}
 
+/// Builds one grant per peer from baseline records of ports and a peer. A named peer gets all addresses in `families`.
+fn plain_grants<'a>(check: &'a str, records: &[(&'a str, &'a str)], families: &[IpNet]) -> Vec<Grant<'a>> {
+    // The key `None` stands for any peer.
+    let mut by_peer: BTreeMap<Option<&str>, Vec<RuleTraffic>> = BTreeMap::new();
+    for &(ports, peer) in records {
         // A record for a whole address family also covers named peers, but a smaller block covers only addresses.
         let (granted_peer, remotes) = match peer.parse::<IpNet>() {
             Ok(block) if block.prefix_len() == 0 => (None, vec![block]),
             Ok(block) => (Some(CIDR_PEER_NAME), vec![block]),
             Err(_) => (Some(peer), families.to_vec()),
         };
-        let form = RuleTraffic::from_ports_label(ports).map(|ports| with_sources(&ports, remotes));
-        by_peer.entry(granted_peer).or_default().extend(form);
+        let traffic = RuleTraffic::from_ports_label(ports).map(|ports| with_sources(&ports, remotes));
+        by_peer.entry(granted_peer).or_default().extend(traffic);
     }
 
-    let plain = by_peer.into_iter().map(|(peer, forms)| (peer.map_or(GrantedPeers::Any, GrantedPeers::Named), forms));
-    let masked = masks_by_ports.into_iter().filter_map(|(ports, masks)| {
-        let form = with_sources(&RuleTraffic::from_ports_label(ports)?, families.to_vec());
-        Some((GrantedPeers::Masked(masks), vec![form]))
+    let grants = by_peer.into_iter().map(|(peer, traffic)| Grant {
+        check,
+        peers: peer.map_or(GrantedPeers::Any, GrantedPeers::Named),
+        packets: within_class(check, to_set(&traffic)),
     });
-    plain
-        .chain(masked)
-        .map(|(peers, forms)| Grant { check, peers, packets: within_class(check, to_set(&forms)) })
-        .collect()
+    grants.collect()
+}
+
+/// Builds one grant per readable port range from baseline records of ports and the mask that hides a sensitive peer.
+fn masked_grants<'a>(check: &'a str, records: &[(&'a str, &'a str)], families: &[IpNet]) -> Vec<Grant<'a>> {
+    let mut masks_by_ports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for &(ports, mask) in records {
+        masks_by_ports.entry(ports).or_default().insert(mask);
+    }
+
+    let grants = masks_by_ports.into_iter().filter_map(|(ports, masks)| {
+        let traffic = with_sources(&RuleTraffic::from_ports_label(ports)?, families.to_vec());
+        Some(Grant { check, peers: GrantedPeers::Masked(masks), packets: within_class(check, to_set([&traffic])) })
+    });
+    grants.collect()
 }

@@ -66,28 +66,34 @@ pub(super) fn violations(review: &GroupReview<'_>, rows: &[DeniedRow]) -> Vec<Fi
         let ports = RuleTraffic::of_packets(row.packets, Vec::new());
         let (certain, possible) = certain_and_possible_violations(review, row, &ports);
 
-        let item = [format!("{}/{}/from/{}", group.label, ports.ports_label(), row.from)];
+        let fingerprint = [format!("{}/{}/from/{}", group.label, ports.ports_label(), row.from)];
         if !certain.rules.is_empty() {
-            // With exceptions, only the violated ports are shown. They come from the rules, so they may be sensitive.
-            let shown = if row.except.is_empty() {
-                ports.to_string()
-            } else {
-                review.redaction.ports(ports_of(&certain.parts))
-            };
+            let shown = describe_violated_ports(review, row, &ports, &certain.parts);
             let defect = ExposureDefect::Denied { group: &group.label, ports: &shown, row };
             let witness = if review.redaction.hides_witness(&ports) { None } else { witness(&certain.parts, row) };
-            let finding = Finding { witness, ..DENIED.finding(group.subject(), &item, &defect) };
+            let finding = Finding { witness, ..DENIED.finding(group.subject(), &fingerprint, &defect) };
             findings.push(review.with_evidence(finding, &certain.rules, certain.parts));
         }
 
         if let Some(rule) = possible.rules.first() {
             let what = &format!("whether {} allows {ports} from {} to {}", rule.place, row.from, row.to);
-            let finding = DENIED.finding(group.subject(), &item, &ExposureDefect::Unknown { what });
+            let finding = DENIED.finding(group.subject(), &fingerprint, &ExposureDefect::Unknown { what });
             findings.push(review.with_evidence(finding, &possible.rules, possible.parts));
         }
     }
 
     findings
+}
+
+/// Describes the row's ports, or only the violated ones if it has exceptions. Those come from the rules, so they may be
+/// sensitive.
+fn describe_violated_ports(
+    review: &GroupReview<'_>,
+    row: &DeniedRow,
+    row_ports: &RuleTraffic,
+    violated: &[TrafficPart],
+) -> String {
+    if row.except.is_empty() { row_ports.to_string() } else { review.redaction.ports(ports_of(violated)) }
 }
 
 /// Whether the row's destination is the reviewed group, or may turn out to be.
@@ -100,17 +106,19 @@ fn may_apply_to_group(review: &GroupReview<'_>, row: &DeniedRow) -> bool {
     review.group.is_unidentified && !is_for_other_stack
 }
 
+/// Returns the rules that certainly violate the row on `ports`, and then those that may.
 fn certain_and_possible_violations<'a>(
     review: &GroupReview<'a>,
     row: &DeniedRow,
     ports: &RuleTraffic,
 ) -> (Violations<'a>, Violations<'a>) {
-    let judged: Vec<_> = review.examined.iter().filter_map(|rule| judge(review, rule, row, ports)).collect();
-    let has_certain_violation = judged.iter().any(|violation| violation.is_certain);
+    let violations: Vec<_> =
+        review.examined.iter().filter_map(|rule| find_violation(review, rule, row, ports)).collect();
+    let has_certain_violation = violations.iter().any(|violation| violation.is_certain);
 
     let mut certain = Violations::default();
     let mut possible = Violations::default();
-    for violation in judged {
+    for violation in violations {
         // Once the row is certainly violated, a possible violation adds nothing. A rule with an unknown value is still
         // reported, so that a baseline that accepts the certain violation does not hide it.
         let is_redundant = has_certain_violation && violation.rule.unknown.is_none();
@@ -124,7 +132,7 @@ fn certain_and_possible_violations<'a>(
 }
 
 /// Returns the packets of a rule that the row forbids on `ports`, or `None` if the rule cannot violate the row.
-fn judge<'a>(
+fn find_violation<'a>(
     review: &GroupReview<'_>,
     rule: &ParsedRule<'a>,
     row: &DeniedRow,
@@ -134,36 +142,19 @@ fn judge<'a>(
         return None;
     }
 
-    // A review of newly exposed members is only about senders on the internet, which are in no security group.
-    let is_only_about_internet = !review.exposed.is_empty();
-    if is_only_about_internet && matches!(row.from, DeniedSource::Group(_)) {
+    if is_only_about_internet(review) && matches!(row.from, DeniedSource::Group(_)) {
         return None;
     }
-
-    // An exception that names the rule's source group must cover the whole rule, so that group gets all addresses.
-    let peer_id = if let RulePeer::Group { id, .. } = &rule.peer { Some(id) } else { None };
-    let is_peer = |name: &str| peer_id.is_some_and(|id| review.index.is_named(id, name));
-    let names = GroupNames {
-        is_destination: &|name| review.group.matches_name(name),
-        members: &|name| if is_peer(name) { all_addresses() } else { Vec::new() },
-    };
 
     let clipped = ParsedRule { form: clip(&rule.form, ports), ..rule.clone() };
-    let mut admitted = to_set([&clipped.form]);
-    if let RulePeer::Own { name, is_public } = &rule.peer {
-        admitted = admitted.intersection(&possible_senders(review.index, name, *is_public));
-    }
-    if is_only_about_internet {
-        admitted = admitted.difference(&NON_PUBLIC);
-    }
-
-    let packets = forbidden_packets(row, &rule.peer, &admitted, &names);
-    if packets.is_empty() {
+    let admitted = admitted_packets(review, &clipped);
+    let forbidden = forbidden_after_known_exceptions(review, row, &rule.peer, &admitted);
+    if forbidden.is_empty() {
         return None;
     }
 
-    let remaining = ParsedRule { form: with_sources(&rule.form, sources_of(&packets)), ..rule.clone() };
-    let allows_source = allows_denied_source(review.index, &remaining, row);
+    let with_forbidden_sources = ParsedRule { form: with_sources(&rule.form, sources_of(&forbidden)), ..rule.clone() };
+    let allows_source = allows_denied_source(review.index, &with_forbidden_sources, row);
     if allows_source == SourceMatch::No {
         return None;
     }
@@ -173,7 +164,37 @@ fn judge<'a>(
         && rule.unknown.is_none()
         && review.group.matches_name(&row.to)
         && !unavoidable.is_empty();
-    Some(RuleViolation { rule: clipped, forbidden: packets, is_certain })
+    Some(RuleViolation { rule: clipped, forbidden, is_certain })
+}
+
+/// Returns the packets that a rule may admit from the senders under review.
+fn admitted_packets(review: &GroupReview<'_>, rule: &ParsedRule<'_>) -> PacketSet {
+    let mut admitted = to_set([&rule.form]);
+    // An `Own` peer is an address that the plan has yet to create.
+    if let RulePeer::Own { name, is_public } = &rule.peer {
+        admitted = admitted.intersection(&possible_senders(review.index, name, *is_public));
+    }
+    if is_only_about_internet(review) {
+        admitted = admitted.difference(&NON_PUBLIC);
+    }
+    admitted
+}
+
+/// Returns the `admitted` packets of a rule that the row forbids, after the exceptions that are known to apply.
+fn forbidden_after_known_exceptions(
+    review: &GroupReview<'_>,
+    row: &DeniedRow,
+    peer: &RulePeer,
+    admitted: &PacketSet,
+) -> PacketSet {
+    let peer_id = if let RulePeer::Group { id, .. } = peer { Some(id) } else { None };
+    let is_peer = |name: &str| peer_id.is_some_and(|id| review.index.is_named(id, name));
+    // An exception that names the rule's source group must cover the whole rule, so that group gets all addresses.
+    let names = GroupNames {
+        is_destination: &|name| review.group.matches_name(name),
+        members: &|name| if is_peer(name) { all_addresses() } else { Vec::new() },
+    };
+    forbidden_packets(row, peer, admitted, &names)
 }
 
 /// Returns the packets `admitted` from `peer` that the row forbids. Unless both the row and the peer have addresses,
@@ -186,6 +207,11 @@ fn forbidden_packets(row: &DeniedRow, peer: &RulePeer, admitted: &PacketSet, nam
     } else {
         admitted.difference(&row.excepted(names))
     }
+}
+
+/// A review of newly exposed members is only about senders on the internet, which are in no security group.
+fn is_only_about_internet(review: &GroupReview<'_>) -> bool {
+    !review.exposed.is_empty()
 }
 
 /// Returns the packets that stay forbidden even if each unknown group or address turns out to be an excepted one.
@@ -254,6 +280,7 @@ fn allows_denied_source(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, row: 
     }
 }
 
+/// Whether the rule admits a sender whose address is in the block `denied`.
 fn allows_denied_block(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, denied: IpNet) -> SourceMatch {
     let overlaps = rule.form.remotes.iter().any(|block| block.contains(&denied) || denied.contains(block));
     let denies_whole_family = denied.prefix_len() == 0 && overlaps;
@@ -261,7 +288,7 @@ fn allows_denied_block(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, denied
         RulePeer::Addresses | RulePeer::UnreadList(_) => SourceMatch::known(overlaps),
         RulePeer::Group { .. } if denies_whole_family => SourceMatch::Yes,
         RulePeer::Group { id, .. } => has_member_in_cidrs(index, id, &[denied]),
-        // The plan creates this address, and `judge` has already found that AWS may assign it within the block.
+        // The plan creates this address, and `find_violation` has found that AWS may assign it within the block.
         RulePeer::Own { .. } => SourceMatch::Yes,
     }
 }
@@ -289,7 +316,8 @@ fn allows_denied_group(index: &InventoryIndex<'_>, rule: &ParsedRule<'_>, name: 
     }
 }
 
-/// Whether a member of the group has an address in the blocks, or is in a subnet that overlaps them.
+/// Whether a member of the group has an address in the blocks. For a member without known addresses, it is enough that
+/// its subnet overlaps them.
 fn has_member_in_cidrs(index: &InventoryIndex<'_>, group: &str, blocks: &[IpNet]) -> SourceMatch {
     let inventory = index.inventory;
     let overlaps = |cidr: IpNet| blocks.iter().any(|block| block.contains(&cidr) || cidr.contains(block));
@@ -297,8 +325,11 @@ fn has_member_in_cidrs(index: &InventoryIndex<'_>, group: &str, blocks: &[IpNet]
         if !member.addresses.is_empty() {
             return SourceMatch::known(member.addresses.iter().any(|address| overlaps(IpNet::from(*address))));
         }
-        let subnet = member.subnet.as_ref().and_then(|id| inventory.subnets.get(id)?.block);
-        subnet.map_or(SourceMatch::Unknown, |subnet| SourceMatch::known(overlaps(subnet)))
+        let subnet_cidr = member.subnet.as_ref().and_then(|id| inventory.subnets.get(id)?.block);
+        match subnet_cidr {
+            Some(cidr) => SourceMatch::known(overlaps(cidr)),
+            None => SourceMatch::Unknown,
+        }
     });
 
     let without_members = if inventory.has_all_members { SourceMatch::No } else { SourceMatch::Unknown };

@@ -70,35 +70,8 @@ impl<'a> GroupAnalysis<'a> {
 
     /// Returns the key of the desired resource that implements this intended rule.
     pub(super) fn desired_key(&self, intended: &TrafficRule) -> Option<ResourceKey> {
-        let protocol = match intended.packets {
-            // AWS writes "all protocols" as -1.
-            ProtocolPorts::All => "-1",
-            ProtocolPorts::Tcp(_) => "tcp",
-            ProtocolPorts::Udp(_) => "udp",
-            ProtocolPorts::Icmp(_) => "icmp",
-        };
-        let refers_to =
-            |reference: &Reference, group: ClusterGroup| reference.key().is_some_and(|key| key.role == group.role());
-        let implements_intended = |spec: &Spec| match spec {
-            Spec::SecurityGroupRule(rule) => {
-                let has_same_peer = match (&rule.peer, intended.other) {
-                    (Peer::Cidr(text), RulePeer::Cidr(cidr)) => *text == cidr.to_string(),
-                    (Peer::Group(reference), RulePeer::Group(group)) => refers_to(reference, group),
-                    (Peer::Group(reference), RulePeer::Foreign(id)) => reference.to_string() == id.to_string(),
-                    _ => false,
-                };
-                let packets = (rule.direction, rule.protocol.as_str(), rule.ports);
-                has_same_peer
-                    && refers_to(&rule.group, intended.group)
-                    && packets == (intended.direction, protocol, intended.packets.ports())
-            }
-            _ => false,
-        };
-        self.context
-            .desired
-            .iter()
-            .find(|resource| implements_intended(&resource.spec))
-            .map(|resource| resource.key.clone())
+        let resource = self.context.desired.iter().find(|resource| implements(&resource.spec, intended))?;
+        Some(resource.key.clone())
     }
 
     /// Whether the plan creates this resource.
@@ -138,6 +111,31 @@ impl<'a> GroupAnalysis<'a> {
             Direction::Out => Packet { source: local, ..packet },
         })
     }
+}
+
+/// Whether `spec` is a security group rule with the group, peer, direction, protocol and ports of the intended rule.
+fn implements(spec: &Spec, intended: &TrafficRule) -> bool {
+    let Spec::SecurityGroupRule(rule) = spec else { return false };
+    let protocol = match intended.packets {
+        // AWS writes "all protocols" as -1.
+        ProtocolPorts::All => "-1",
+        ProtocolPorts::Tcp(_) => "tcp",
+        ProtocolPorts::Udp(_) => "udp",
+        ProtocolPorts::Icmp(_) => "icmp",
+    };
+
+    let refers_to =
+        |reference: &Reference, group: ClusterGroup| reference.key().is_some_and(|key| key.role == group.role());
+    let has_same_peer = match (&rule.peer, intended.other) {
+        (Peer::Cidr(text), RulePeer::Cidr(cidr)) => *text == cidr.to_string(),
+        (Peer::Group(reference), RulePeer::Group(group)) => refers_to(reference, group),
+        (Peer::Group(reference), RulePeer::Foreign(id)) => reference.to_string() == id.to_string(),
+        _ => false,
+    };
+    let packets = (rule.direction, rule.protocol.as_str(), rule.ports);
+    has_same_peer
+        && refers_to(&rule.group, intended.group)
+        && packets == (intended.direction, protocol, intended.packets.ports())
 }
 
 /// Describes a rule's peer for fingerprints, without cloud ids.

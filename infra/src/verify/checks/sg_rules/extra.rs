@@ -100,24 +100,11 @@ fn collect_extra_rules<'a>(
     direction: Direction,
     by_finding: &mut BTreeMap<FindingKey, ExtraRules<'a>>,
 ) {
-    let intended = analysis.intended(attached, direction);
-    let member_addresses = attached.local_addresses();
-    let mut rules = Vec::new();
-    for (group, rule) in analysis.rules(attached, direction) {
-        // `unreadable_rule_findings` reports a rule whose traffic is unknown.
-        let Ok(traffic) = &rule.form else { continue };
-        let unintended = traffic.packets(direction, &member_addresses).difference(&intended);
-        if !unintended.is_empty() {
-            rules.push((group, rule, traffic, unintended));
-        }
-    }
+    let rules = find_extra_rules(analysis, attached, direction);
 
     // Narrow rules may together open a port to the internet, so such ports are found before any rule is classified.
     let extra_traffic: Vec<&RuleTraffic> = rules.iter().map(|(_, _, traffic, _)| *traffic).collect();
-    let intended_traffic: Vec<RuleTraffic> =
-        analysis.groups.intended_rules(&attached.groups, direction).into_iter().map(|rule| rule.form).collect();
-    let internet_ports =
-        if direction == Direction::In { world::open_ports(&extra_traffic, &intended_traffic) } else { Vec::new() };
+    let internet_ports = ports_open_to_internet(analysis, attached, direction, &extra_traffic);
 
     for (group, rule, traffic, unintended) in rules {
         let has_ipv4_cidrs =
@@ -138,6 +125,41 @@ fn collect_extra_rules<'a>(
         });
         extra.rules.push((rule, traffic));
     }
+}
+
+/// Returns each rule that allows unintended packets, with its group, all of its traffic, and those packets.
+fn find_extra_rules<'a>(
+    analysis: &'a GroupAnalysis<'a>,
+    attached: &'a AttachedGroups<'a>,
+    direction: Direction,
+) -> Vec<(ClusterGroup, &'a GroupRule<'a>, &'a RuleTraffic, PacketSet)> {
+    let intended = analysis.intended(attached, direction);
+    let member_addresses = attached.local_addresses();
+    let mut rules = Vec::new();
+    for (group, rule) in analysis.rules(attached, direction) {
+        // `unreadable_rule_findings` reports a rule whose traffic is unknown.
+        let Ok(traffic) = &rule.form else { continue };
+        let unintended = traffic.packets(direction, &member_addresses).difference(&intended);
+        if !unintended.is_empty() {
+            rules.push((group, rule, traffic, unintended));
+        }
+    }
+    rules
+}
+
+/// Returns the protocols and ports on which the extra rules together admit the internet. Only inbound rules can.
+fn ports_open_to_internet(
+    analysis: &GroupAnalysis<'_>,
+    attached: &AttachedGroups<'_>,
+    direction: Direction,
+    extra_traffic: &[&RuleTraffic],
+) -> Vec<world::ProtocolPort> {
+    if direction == Direction::Out {
+        return Vec::new();
+    }
+    let intended_rules = analysis.groups.intended_rules(&attached.groups, direction);
+    let intended_traffic: Vec<RuleTraffic> = intended_rules.into_iter().map(|rule| rule.form).collect();
+    world::open_ports(extra_traffic, &intended_traffic)
 }
 
 /// Returns the first class that fits the rule, judging by its peer, then by its protocols, and then by its ports.
@@ -186,13 +208,7 @@ fn administration_packets() -> PacketSet {
 
 /// Builds the one finding for extra rules that have the same class, group, direction, ports and peer.
 fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Finding {
-    let ExtraRules { group, direction, attached, admits_internet, traffic: ref ports, ref peer, .. } = *extra;
-    let mut fingerprint_item = format!("{group}/{direction}/{}", ports.ports_label());
-    // Rules that open a port to the internet keep one fingerprint, however their sources are split.
-    if !admits_internet {
-        fingerprint_item.push_str(&format!("/{peer}"));
-    }
-
+    let ExtraRules { group, direction, attached, .. } = *extra;
     let allowed = allowed_packets(extra);
     let unintended = allowed.difference(&analysis.intended(attached, direction));
     let reported_packets = if class == ExtraRuleClass::Administration {
@@ -210,23 +226,41 @@ fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, e
     let rule_ids: Vec<String> = extra.rules.iter().map(|(rule, _)| rule.id.to_owned()).collect();
     let replacements = masked_missing_rules(analysis, attached, &attached.groups, direction, &allowed);
 
+    let rules = RulesToRevoke { ids: &rule_ids, replacements: &replacements };
+    let defect = defect(analysis, extra, denied, rules);
+    let finding = check.finding(analysis.subject(group), &[fingerprint_item(extra)], &defect);
+    let witness = analysis.sample_packet(attached, direction, &reported_packets).map(Witness::passing);
+    Finding { severity, witness, because: rule_ids, desired: replacements, ..finding }
+}
+
+/// Omits the peer of rules that open a port to the internet, so that it does not matter how their sources are split.
+fn fingerprint_item(extra: &ExtraRules<'_>) -> String {
+    let item = format!("{}/{}/{}", extra.group, extra.direction, extra.traffic.ports_label());
+    if extra.admits_internet { item } else { format!("{item}/{}", extra.peer) }
+}
+
+/// Describes what the extra rules open, and what is intended on the same ports. `denied` is the reason that
+/// cluster.yaml gives if it forbids the traffic.
+fn defect<'a>(
+    analysis: &GroupAnalysis<'a>,
+    extra: &'a ExtraRules<'_>,
+    denied: Option<&'a str>,
+    rules: RulesToRevoke<'a>,
+) -> GroupDefect<'a> {
+    let ExtraRules { group, direction, attached, admits_internet, traffic: ref ports, ref peer, .. } = *extra;
     let intended_rules = analysis.groups.intended_rules(&attached.groups, direction);
     let on_same_ports = intended_rules.into_iter().filter(|intended| intended.form.overlaps_ports(ports));
     let rules_on_same_ports = on_same_ports.map(|intended| intended.rule).collect();
     let intent = IntendedTraffic { network: analysis.context.network, rules: rules_on_same_ports, denied };
-    let rules = RulesToRevoke { ids: &rule_ids, replacements: &replacements };
-    let defect = match direction {
+
+    match direction {
         Direction::In if admits_internet => {
             let blocks = extra.rules.iter().map(|(rule, _)| peer_label(rule)).collect();
             GroupDefect::OpenToInternet { group, ports, blocks, intent, rules }
         }
         Direction::In => GroupDefect::OpenFrom { group, ports, peer, intent, rules },
         Direction::Out => GroupDefect::OpenTo { group, ports, peer, intent, rules },
-    };
-
-    let finding = check.finding(analysis.subject(group), &[fingerprint_item], &defect);
-    let witness = analysis.sample_packet(attached, direction, &reported_packets).map(Witness::passing);
-    Finding { severity, witness, because: rule_ids, desired: replacements, ..finding }
+    }
 }
 
 fn severity(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Severity {

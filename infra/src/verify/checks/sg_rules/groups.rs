@@ -28,17 +28,7 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
     let Some(desired) = context.desired.iter().find(|resource| is_default(&resource.spec)) else { return Vec::new() };
     let managed_id = context.drift.ids.iter().find(|(key, _)| *key == desired.key).map(|(_, id)| id.clone());
     let Some(id) = managed_id else {
-        // A Terraform file may omit the default group, but AWS creates it anyway, with rules.
-        let steps = &context.drift.steps;
-        let creates_vpc =
-            steps.iter().any(|step| step.kind() == Kind::Vpc && matches!(step.action, StepAction::Create { .. }));
-        let has_step_for_group = steps.iter().any(|step| step.key == desired.key);
-        // A missing VPC is reported instead of its group. Without a planned step, the group needs no repair.
-        if creates_vpc || !has_step_for_group {
-            return Vec::new();
-        }
-        let finding = check.finding(FindingSubject::missing(desired), &["default"], &GroupDefect::DefaultUnmanaged);
-        return vec![Finding { desired: vec![desired.key.clone()], ..finding }];
+        return check_unmanaged_default_group(check, context, desired);
     };
 
     let is_rule_of_group = |spec: &Spec| match spec {
@@ -55,6 +45,20 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
     let subject = FindingSubject { id, ..FindingSubject::missing(desired) };
     let finding = check.finding(subject, &["default"], &GroupDefect::DefaultHasRules { rules: &rule_ids });
     vec![Finding { because: rule_ids, ..finding }]
+}
+
+/// Reports that the default group is not managed. A Terraform file may omit it, but AWS creates it anyway, with rules.
+fn check_unmanaged_default_group(check: &Check, context: &CheckContext<'_>, desired: &DesiredResource) -> Vec<Finding> {
+    let steps = &context.drift.steps;
+    let creates_vpc =
+        steps.iter().any(|step| step.kind() == Kind::Vpc && matches!(step.action, StepAction::Create { .. }));
+    let has_step_for_group = steps.iter().any(|step| step.key == desired.key);
+    // A missing VPC is reported instead of its group. Without a planned step, the group needs no repair.
+    if creates_vpc || !has_step_for_group {
+        return Vec::new();
+    }
+    let finding = check.finding(FindingSubject::missing(desired), &["default"], &GroupDefect::DefaultUnmanaged);
+    vec![Finding { desired: vec![desired.key.clone()], ..finding }]
 }
 
 /// Reports the desired groups that do not exist, which are those that the plan would create.
@@ -187,15 +191,19 @@ fn find_redundant_rules<'j, 'a>(
     });
     let kept_blocks: Vec<PacketBlock> =
         always_kept.iter().map(|(_, _, traffic)| traffic.block(direction, &member_addresses)).collect();
-    let mut allowed_by_kept = PacketSet::of(&kept_blocks);
 
-    // Each rule is compared with those kept so far and with all later ones, so one of two equal rules is kept.
     let candidate_packets: Vec<PacketSet> =
         candidates.iter().map(|(_, _, traffic)| traffic.packets(direction, &member_addresses)).collect();
-    let allowed_after_candidate = suffix_unions(&candidate_packets);
+    let redundant = redundant_indices(&candidate_packets, PacketSet::of(&kept_blocks));
+    redundant.into_iter().map(|index| candidates[index]).map(|(group, rule, _)| (group, rule)).collect()
+}
+
+/// Returns the indices of the candidate rules whose packets other rules allow too. Each is compared with the rules kept
+/// so far and with all later candidates, so one of two equal rules is kept.
+fn redundant_indices(candidate_packets: &[PacketSet], mut allowed_by_kept: PacketSet) -> Vec<usize> {
+    let allowed_after_candidate = suffix_unions(candidate_packets);
     let mut redundant = Vec::new();
-    for (index, (group, rule, _)) in candidates.into_iter().enumerate() {
-        let rule_packets = &candidate_packets[index];
+    for (index, rule_packets) in candidate_packets.iter().enumerate() {
         let allowed_later = &allowed_after_candidate[index];
         // A rule that allows no packets would pass the test below, although it repeats no other rule.
         if rule_packets.is_empty() {
@@ -203,7 +211,7 @@ fn find_redundant_rules<'j, 'a>(
         }
         let allowed_only_by_rule = rule_packets.difference(&allowed_by_kept).difference(allowed_later);
         if allowed_only_by_rule.is_empty() {
-            redundant.push((group, rule));
+            redundant.push(index);
         } else {
             allowed_by_kept = allowed_by_kept.union(rule_packets);
         }
@@ -227,29 +235,8 @@ pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>)
     let mut findings: BTreeMap<String, Finding> = BTreeMap::new();
     for attached in &analysis.group_sets {
         for direction in DIRECTIONS {
-            let intended_rules = analysis.groups.intended_rules(&attached.groups, direction);
-            let is_per_address =
-                |traffic: &RuleTraffic| intended_rules.iter().any(|intended| allows_single_member(intended, traffic));
-            let mut per_address_rules = Vec::new();
-            for (group, rule) in analysis.rules(attached, direction) {
-                if let Ok(traffic) = &rule.form
-                    && !analysis.is_desired(rule.id)
-                    && is_per_address(traffic)
-                {
-                    per_address_rules.push((group, rule, traffic));
-                }
-            }
-            if per_address_rules.is_empty() {
-                continue;
-            }
-
-            // A rule that is also redundant is left to `check_redundant_rules`.
-            let redundant_ids: Vec<&str> =
-                find_redundant_rules(&analysis, attached, direction).iter().map(|(_, rule)| rule.id).collect();
-            per_address_rules.retain(|(_, rule, _)| !redundant_ids.contains(&rule.id));
-
             // The rules of one group for the same ports share a finding, which lists their ids.
-            for (group, rule, traffic) in per_address_rules {
+            for (group, rule, traffic) in find_per_address_rules(&analysis, attached, direction) {
                 let fingerprint_item = format!("{group}/{direction}/{}", traffic.ports_label());
                 let defect = GroupDefect::SingleAddresses { group, ports: traffic };
                 let finding = findings
@@ -261,6 +248,35 @@ pub(super) fn check_per_address_rules(check: &Check, context: &CheckContext<'_>)
     }
 
     findings.into_values().collect()
+}
+
+/// Returns the rules that are not desired and allow a single member of a group that an intended rule names.
+fn find_per_address_rules<'j, 'a>(
+    analysis: &'j GroupAnalysis<'a>,
+    attached: &AttachedGroups<'a>,
+    direction: Direction,
+) -> Vec<(ClusterGroup, &'j GroupRule<'a>, &'j RuleTraffic)> {
+    let intended_rules = analysis.groups.intended_rules(&attached.groups, direction);
+    let is_per_address =
+        |traffic: &RuleTraffic| intended_rules.iter().any(|intended| allows_single_member(intended, traffic));
+    let mut per_address_rules = Vec::new();
+    for (group, rule) in analysis.rules(attached, direction) {
+        if let Ok(traffic) = &rule.form
+            && !analysis.is_desired(rule.id)
+            && is_per_address(traffic)
+        {
+            per_address_rules.push((group, rule, traffic));
+        }
+    }
+    if per_address_rules.is_empty() {
+        return Vec::new();
+    }
+
+    // A rule that is also redundant is left to `check_redundant_rules`.
+    let redundant_ids: Vec<&str> =
+        find_redundant_rules(analysis, attached, direction).iter().map(|(_, rule)| rule.id).collect();
+    per_address_rules.retain(|(_, rule, _)| !redundant_ids.contains(&rule.id));
+    per_address_rules
 }
 
 /// Whether the rule allows a single member address of the group that the intended rule names.

@@ -6,11 +6,12 @@
 use super::analysis::{DIRECTIONS, GroupAnalysis, peer_label};
 use super::extra;
 use super::missing::blocked_rules;
+use crate::network::ClusterGroup;
 use crate::resource::Direction;
 use crate::verify::check::{Check, CheckContext};
 use crate::verify::defects::{GroupDefect, RulesToRevoke};
 use crate::verify::finding::Finding;
-use crate::verify::layers::groups::{AttachedGroups, MemberScope, ResolvedGroups};
+use crate::verify::layers::groups::{AttachedGroups, GroupRule, MemberScope, ResolvedGroups, RuleTraffic};
 use packets::PacketSet;
 
 pub(super) fn check_groups_in_isolation(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
@@ -79,6 +80,7 @@ fn find_masked_missing_rules(
 }
 
 /// Reports rules that allow traffic intended only for another group, or from a group that was not specified.
+/// They are dormant: they allow nothing unintended until the groups' members change.
 fn find_dormant_extra_rules(
     check: &Check,
     analysis: &GroupAnalysis<'_>,
@@ -104,21 +106,35 @@ fn find_dormant_extra_rules(
                 continue;
             }
 
-            let group = *group;
-            let peer = &peer_label(rule);
-            let rule_ids = vec![rule.id.to_owned()];
-            // Missing rules whose traffic depends on this one must be authorised before it is revoked.
-            let replacements = extra::masked_missing_rules(analysis, attached, &[group], direction, &allowed);
-            let rules = RulesToRevoke { ids: &rule_ids, replacements: &replacements };
-            let defect = GroupDefect::Dormant { group, direction, ports: traffic, peer, rules };
-            let finding = check.finding(
-                analysis.subject(group),
-                &[format!("{group}/{direction}/{}/{peer}", traffic.ports_label())],
-                &defect,
-            );
-            findings.push(Finding { because: rule_ids, desired: replacements, ..finding });
+            findings.push(dormant_rule_finding(check, analysis, attached, direction, *group, rule, traffic));
         }
     }
 
     findings
+}
+
+/// Reports a rule of `group` that will allow unintended traffic once the groups' members change.
+fn dormant_rule_finding(
+    check: &Check,
+    analysis: &GroupAnalysis<'_>,
+    attached: &AttachedGroups<'_>,
+    direction: Direction,
+    group: ClusterGroup,
+    rule: &GroupRule<'_>,
+    traffic: &RuleTraffic,
+) -> Finding {
+    let allowed = traffic.packets(direction, &attached.local_addresses());
+    let peer = &peer_label(rule);
+    let rule_ids = vec![rule.id.to_owned()];
+    // Missing rules whose traffic depends on this one must be authorised before it is revoked.
+    let replacements = extra::masked_missing_rules(analysis, attached, &[group], direction, &allowed);
+    let rules = RulesToRevoke { ids: &rule_ids, replacements: &replacements };
+
+    let defect = GroupDefect::Dormant { group, direction, ports: traffic, peer, rules };
+    let finding = check.finding(
+        analysis.subject(group),
+        &[format!("{group}/{direction}/{}/{peer}", traffic.ports_label())],
+        &defect,
+    );
+    Finding { because: rule_ids, desired: replacements, ..finding }
 }

@@ -59,16 +59,18 @@ fn attached_groups<'a>(context: &'a CheckContext<'_>, instance_id: &'a str) -> V
         return by_interface;
     }
 
+    vec![(instance_id, instance_groups(context, instance_id))]
+}
+
+/// Returns the ids of the groups in an instance's attributes, or none if the instance was not observed.
+fn instance_groups<'a>(context: &'a CheckContext<'_>, instance_id: &str) -> BTreeSet<&'a str> {
     let found = context.snapshot.observed.of(Kind::Instance).find(|instance| instance.id == instance_id);
-    let groups = found.and_then(|found| match &found.spec {
-        Spec::Instance(instance) => Some(&instance.groups),
-        _ => None,
-    });
-    let group_ids = groups.into_iter().flatten().filter_map(|group| match group {
+    let Some(Spec::Instance(instance)) = found.map(|found| &found.spec) else { return BTreeSet::new() };
+    let ids = instance.groups.iter().filter_map(|group| match group {
         Reference::Id(id) => Some(id.as_str()),
         Reference::Key(_) => None,
     });
-    vec![(instance_id, group_ids.collect())]
+    ids.collect()
 }
 
 /// Returns a group's name, or its id if it has none.

@@ -82,16 +82,7 @@ fn collect_missing_rules<'a>(
             continue;
         }
 
-        // Two cases have checks of their own: the sender blocks what the receiver is meant to accept, or gossip is
-        // blocked while replication works.
-        let expected_by_peers = packets.intersection(&admitted_by_peers(analysis, attached));
-        let (class, packets) = if direction == Direction::Out && !expected_by_peers.is_empty() {
-            (MissingRuleClass::OneWay, expected_by_peers)
-        } else if is_gossip(analysis, intended) && !blocked.iter().any(|(other, _)| is_replication(analysis, other)) {
-            (MissingRuleClass::Gossip, packets.clone())
-        } else {
-            (MissingRuleClass::Required, packets.clone())
-        };
+        let (class, packets) = classify(analysis, attached, direction, intended, packets, &blocked);
         missing_rules.push(MissingRule {
             class,
             intended: intended.clone(),
@@ -100,6 +91,27 @@ fn collect_missing_rules<'a>(
             direction,
             packets,
         });
+    }
+}
+
+/// Returns the class of an intended rule whose `packets` are blocked, and the packets to report. Two cases have classes
+/// of their own: the sender blocks what the receiver is meant to accept, or gossip is blocked while replication works.
+fn classify(
+    analysis: &GroupAnalysis<'_>,
+    attached: &AttachedGroups<'_>,
+    direction: Direction,
+    intended: &IntendedRule<'_>,
+    packets: &PacketSet,
+    all_blocked: &[(IntendedRule<'_>, PacketSet)],
+) -> (MissingRuleClass, PacketSet) {
+    let expected_by_peers = packets.intersection(&admitted_by_peers(analysis, attached));
+    let is_replication_blocked = all_blocked.iter().any(|(other, _)| is_replication(analysis, other));
+    if direction == Direction::Out && !expected_by_peers.is_empty() {
+        (MissingRuleClass::OneWay, expected_by_peers)
+    } else if is_gossip(analysis, intended) && !is_replication_blocked {
+        (MissingRuleClass::Gossip, packets.clone())
+    } else {
+        (MissingRuleClass::Required, packets.clone())
     }
 }
 

@@ -3,32 +3,21 @@
 //! The legend explains only the kinds of line that the picture has.
 
 use super::canvas::{BADGE_RADIUS, Canvas, Font, MIDDLE_TO_BASELINE, Point, Rect, TextBox, point};
-use super::scene::{ListedFinding, Scene, Tone};
+use super::scene::{Label, ListedFinding, Scene, Tone};
 use super::wires::{Stroke, draw_arrow};
 
+const TITLE_BASELINE: i32 = 38;
 const LINE_HEIGHT: i32 = 17;
 /// The most lines of one summary or note.
 const MAX_LINES: usize = 3;
 
 pub(super) fn draw_header(canvas: &mut Canvas, scene: &Scene, vpc: Rect) {
-    const VERDICT_PADDING: i32 = 14;
-    const VERDICT_TOP: i32 = 20;
-    const VERDICT_HEIGHT: i32 = 28;
     const VERDICT_GAP: i32 = 16;
-    const TITLE_BASELINE: i32 = 38;
     const SUBTITLE_BASELINE: i32 = 58;
 
     let mut width = vpc.width;
     if let Some(verdict) = &scene.verdict {
-        let class = if verdict.tone == Tone::Normal { "good" } else { verdict.tone.class() };
-        let label_width = Font::Title.width(&verdict.text) + 2 * VERDICT_PADDING;
-        let rect = Rect { x: vpc.right() - label_width, y: VERDICT_TOP, width: label_width, height: VERDICT_HEIGHT };
-        canvas.rect(&format!("label {class}"), rect, VERDICT_HEIGHT / 2);
-        let class = format!("{class} centered");
-        canvas.text(
-            TextBox { at: point(rect.center().x, TITLE_BASELINE), width, font: Font::Title, class: &class },
-            &verdict.text,
-        );
+        let label_width = draw_verdict(canvas, verdict, vpc);
         width -= label_width + VERDICT_GAP;
     }
 
@@ -37,6 +26,25 @@ pub(super) fn draw_header(canvas: &mut Canvas, scene: &Scene, vpc: Rect) {
         TextBox { at: point(vpc.x, SUBTITLE_BASELINE), width, font: Font::Body, class: "quiet" },
         &scene.subtitle,
     );
+}
+
+/// Draws the verdict as a label above the VPC's right corner, and returns the label's width.
+fn draw_verdict(canvas: &mut Canvas, verdict: &Label, vpc: Rect) -> i32 {
+    const VERDICT_PADDING: i32 = 14;
+    const VERDICT_TOP: i32 = 20;
+    const VERDICT_HEIGHT: i32 = 28;
+
+    let class = if verdict.tone == Tone::Normal { "good" } else { verdict.tone.class() };
+    let label_width = Font::Title.width(&verdict.text) + 2 * VERDICT_PADDING;
+    let rect = Rect { x: vpc.right() - label_width, y: VERDICT_TOP, width: label_width, height: VERDICT_HEIGHT };
+    canvas.rect(&format!("label {class}"), rect, VERDICT_HEIGHT / 2);
+
+    let class = format!("{class} centered");
+    canvas.text(
+        TextBox { at: point(rect.center().x, TITLE_BASELINE), width: vpc.width, font: Font::Title, class: &class },
+        &verdict.text,
+    );
+    label_width
 }
 
 /// Draws everything below the VPC, and returns the height of the document.

@@ -122,11 +122,10 @@ impl Layout {
         crossed.map_or(x, |zone| zone.frame.x - ZONE_GAP / 2)
     }
 
+    /// Sets the horizontal positions and widths of the VPC and its zones.
     fn place_columns(&mut self, scene: &Scene) {
         const INSET_BESIDE_LANES: i32 = 34;
         const VPC_INSET: i32 = 30;
-        const GAP_AFTER_TITLE: i32 = 12;
-        const MIN_ROOM_FOR_WIRES: i32 = 24;
 
         let zone_count = count(scene.zones.len()).max(1);
         let zone_width = ((MIN_CONTENT_WIDTH + ZONE_GAP) / zone_count - ZONE_GAP).max(MIN_ZONE_WIDTH);
@@ -146,10 +145,7 @@ impl Layout {
             self.zones.push(ZoneLayout { frame, ..ZoneLayout::default() });
         }
 
-        let subnets = scene.zones.iter().flat_map(|zone| zone.public.iter().chain([&zone.private]));
-        let names = scene.zones.iter().map(|zone| Font::Title.width(&zone.name));
-        let widest = subnets.map(text_width).chain(names).max().unwrap_or(0);
-        self.title_width = (2 * PADDING + widest + GAP_AFTER_TITLE).min(zone_width - MIN_ROOM_FOR_WIRES);
+        self.title_width = title_width(scene, zone_width);
     }
 
     /// Places the senders above the VPC, and returns the top of the VPC.
@@ -191,13 +187,15 @@ impl Layout {
 
         let below_title = self.vpc.y + text_height(&scene.vpc) + TITLE_MARGINS;
         // Horizontal wires run at `crossing_y` between the internet gateway and the sides of the VPC.
-        self.crossing_y = self.vpc.y + CROSSING_DEPTH;
-        let mut bottom = below_title.max(self.crossing_y + GAP_BELOW_CROSSING);
-        if scene.wires.contains_key(&Link::ToNodes(Origin::Internet)) {
+        let mut bottom = if scene.wires.contains_key(&Link::ToNodes(Origin::Internet)) {
             // This wire crosses to the left side, so it must pass below the VPC's title.
             self.crossing_y = below_title + GAP_ABOVE_LOWERED_CROSSING;
-            bottom = self.crossing_y + GAP_BELOW_LOWERED_CROSSING;
-        }
+            self.crossing_y + GAP_BELOW_LOWERED_CROSSING
+        } else {
+            self.crossing_y = self.vpc.y + CROSSING_DEPTH;
+            below_title.max(self.crossing_y + GAP_BELOW_CROSSING)
+        };
+
         if scene.vpc_clients.is_some() {
             bottom = bottom.max(self.place_vpc_clients(scene, bottom));
         }
@@ -205,7 +203,7 @@ impl Layout {
     }
 
     /// Places the card of the clients in the VPC, and returns the bottom of the labels on its wire.
-    fn place_vpc_clients(&mut self, scene: &Scene, below_crossing: i32) -> i32 {
+    fn place_vpc_clients(&mut self, scene: &Scene, below_internet_wires: i32) -> i32 {
         const GAP_AFTER_NETWORKS_WIRE: i32 = 20;
         const MAX_DISTANCE_FROM_CENTER: i32 = 200;
         const TOP_MARGIN: i32 = 16;
@@ -214,7 +212,7 @@ impl Layout {
 
         let height = card_height(scene.vpc_clients.as_ref());
         let x = (self.networks_x + GAP_AFTER_NETWORKS_WIRE).max(self.content.center().x - MAX_DISTANCE_FROM_CENTER);
-        let y = if scene.internet.is_some() { below_crossing } else { self.vpc.y + TOP_MARGIN };
+        let y = if scene.internet.is_some() { below_internet_wires } else { self.vpc.y + TOP_MARGIN };
         self.vpc_clients = Rect { x, y, width: VPC_CLIENTS_WIDTH, height };
         self.vpc_clients_x =
             self.free_x(x + VPC_CLIENTS_WIDTH / 2).clamp(x + MIN_WIRE_INSET, x + VPC_CLIENTS_WIDTH - MIN_WIRE_INSET);
@@ -329,6 +327,17 @@ impl Layout {
         self.services = Rect { x: self.content.right() - services_width, width: services_width, ..self.vpc_hosts };
         self.vpc_hosts.bottom()
     }
+}
+
+/// Returns how far the widest title of a zone or subnet reaches into its zone.
+fn title_width(scene: &Scene, zone_width: i32) -> i32 {
+    const GAP_AFTER_TITLE: i32 = 12;
+    const MIN_ROOM_FOR_WIRES: i32 = 24;
+
+    let subnets = scene.zones.iter().flat_map(|zone| zone.public.iter().chain([&zone.private]));
+    let names = scene.zones.iter().map(|zone| Font::Title.width(&zone.name));
+    let widest = subnets.map(text_width).chain(names).max().unwrap_or(0);
+    (2 * PADDING + widest + GAP_AFTER_TITLE).min(zone_width - MIN_ROOM_FOR_WIRES)
 }
 
 impl ZoneLayout {

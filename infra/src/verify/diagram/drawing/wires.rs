@@ -93,6 +93,7 @@ fn from_vpc_hosts(layout: &Layout) -> Course {
     let start = point(layout.vpc_hosts.right(), layout.vpc_hosts.center().y);
     let limit = services_x(layout) - GAP_TO_SERVICES_WIRE;
     let wanted = layout.free_x((start.x + ROOM_FOR_LABELS).min(limit));
+    // Avoiding a title may have moved the wire to the right, past the limit.
     let x = if wanted <= limit { wanted } else { layout.free_x_before(limit) };
     let labels = LabelPlace::Along { left: start.x, right: x, y: start.y };
     Course::of(vec![start, point(x, start.y), point(x, layout.groups.bottom())], labels)
@@ -252,8 +253,6 @@ pub(super) fn draw_arrow(canvas: &mut Canvas, line: &[Point], stroke: Stroke) {
     const ROOM_FOR_MARK: i32 = 8;
     const END_GAP: i32 = 1;
     const DISC_RADIUS: i32 = 8;
-    const HEAD_WIDTH: i32 = 10;
-    const HEAD_LENGTH: i32 = 9;
     const CROSS_DIAGONALS: &str = "m-3-3l6 6m0-6l-6 6";
 
     let mut line = shifted(line, stroke.offset);
@@ -273,12 +272,20 @@ pub(super) fn draw_arrow(canvas: &mut Canvas, line: &[Point], stroke: Stroke) {
         canvas.rect(&format!("stop {}", stroke.class), disc, DISC_RADIUS);
         canvas.path("cross", center, CROSS_DIAGONALS);
     } else {
-        // The arrowhead is a triangle, drawn from its tip to one corner and then along its base.
-        let base = point(HEAD_WIDTH * dy, HEAD_WIDTH * dx);
-        let to_corner = point(-HEAD_LENGTH * dx - base.x / 2, -HEAD_LENGTH * dy - base.y / 2);
-        let steps = format!("l{} {}l{} {}z", to_corner.x, to_corner.y, base.x, base.y);
+        let steps = arrowhead_steps(dx, dy);
         canvas.path(&format!("arrow {}", stroke.class), before_end(END_GAP), &steps);
     }
+}
+
+/// Returns the SVG path steps of a triangle that points along the horizontal or vertical unit vector (`dx`, `dy`). They
+/// lead from its tip to one corner, and then along its base.
+fn arrowhead_steps(dx: i32, dy: i32) -> String {
+    const HEAD_WIDTH: i32 = 10;
+    const HEAD_LENGTH: i32 = 9;
+
+    let base = point(HEAD_WIDTH * dy, HEAD_WIDTH * dx);
+    let to_corner = point(-HEAD_LENGTH * dx - base.x / 2, -HEAD_LENGTH * dy - base.y / 2);
+    format!("l{} {}l{} {}z", to_corner.x, to_corner.y, base.x, base.y)
 }
 
 fn direction(from: Point, to: Point) -> Point {
