@@ -116,13 +116,17 @@ impl Contexts {
             contexts.deselected = name.map(|name| String::from_utf8_lossy(&name).into_owned());
         }
 
-        // `others` are the clusters that have a state directory but no context. Errors in listing them are ignored,
-        // because the contexts work without these directories.
+        contexts.others = contexts.clusters_without_context(state_dir);
+        Ok(contexts)
+    }
+
+    /// Lists the clusters that have a state directory but no context. Errors in listing them are ignored, because the
+    /// contexts work without these directories.
+    fn clusters_without_context(&self, state_dir: &Path) -> Vec<String> {
         let local = state::ClusterDir::all(state_dir).unwrap_or_default();
         let hosts = state::hosts::list_clusters(state_dir).unwrap_or_default();
         let names = local.iter().map(|dir| dir.cluster().to_string()).chain(hosts.iter().map(ToString::to_string));
-        contexts.others = names.filter(|name| !contexts.contexts.contains_key(name)).collect();
-        Ok(contexts)
+        names.filter(|name| !self.contexts.contains_key(name)).collect()
     }
 
     /// Replaces the file atomically.
@@ -153,36 +157,39 @@ impl Contexts {
     /// # Errors
     /// The context does not exist, or none is selected.
     pub fn find(&self, named: Option<&str>) -> Result<(&str, &ClusterContext), CommandError> {
-        let clusters_without_context = &self.others;
-        let known: Vec<&str> = self.contexts.keys().chain(clusters_without_context).map(String::as_str).collect();
-        let add_creation_hints = |error: CommandError| {
-            error.hint("create a cluster: kvctl cluster up").hint(
-                "or connect to an existing one: kvctl context add NAME --endpoint URL --ca-file FILE \
-                    --token-file FILE",
-            )
-        };
+        let name = named.or(self.current.as_deref()).ok_or_else(|| self.no_selection_error())?;
+        let (name, context) = self.contexts.get_key_value(name).ok_or_else(|| self.unknown_context_error(name))?;
+        Ok((name, context))
+    }
 
-        let Some(name) = named.or(self.current.as_deref()) else {
-            let error = CommandError::usage("no cluster is selected");
-            return Err(match known[..] {
-                [] => add_creation_hints(error),
-                [only] => error.hint(format!("select one: kvctl context use {only}")),
-                [first, ..] => error
-                    .hint(format!("select one: kvctl context use {first}"))
-                    .hint(format!("known contexts: {}", known.join(", "))),
-            });
-        };
-        if let Some((name, context)) = self.contexts.get_key_value(name) {
-            return Ok((name, context));
-        }
+    /// Returns the names of the contexts, and then those of the clusters without a context.
+    fn known_names(&self) -> Vec<&str> {
+        self.contexts.keys().chain(&self.others).map(String::as_str).collect()
+    }
 
-        let error = CommandError::usage(format!("there is no context {name}"));
-        Err(match known[..] {
+    fn no_selection_error(&self) -> CommandError {
+        let error = CommandError::usage("no cluster is selected");
+        let known = self.known_names();
+        match known[..] {
             [] => add_creation_hints(error),
-            _ if clusters_without_context.iter().any(|cluster| cluster == name) => error
-                .hint(format!("the cluster exists on this machine; to recreate its context: kvctl context use {name}")),
-            _ => error.hint(format!("known contexts: {}", known.join(", "))),
-        })
+            [only] => error.hint(format!("select one: kvctl context use {only}")),
+            [first, ..] => error
+                .hint(format!("select one: kvctl context use {first}"))
+                .hint(format!("known contexts: {}", known.join(", "))),
+        }
+    }
+
+    fn unknown_context_error(&self, name: &str) -> CommandError {
+        let error = CommandError::usage(format!("there is no context {name}"));
+        let known = self.known_names();
+        let is_cluster_without_context = self.others.iter().any(|cluster| cluster == name);
+        if known.is_empty() {
+            add_creation_hints(error)
+        } else if is_cluster_without_context {
+            error.hint(format!("the cluster exists on this machine; to recreate its context: kvctl context use {name}"))
+        } else {
+            error.hint(format!("known contexts: {}", known.join(", ")))
+        }
     }
 
     /// Removes a context, and deselects it if it is the current one.
@@ -195,6 +202,12 @@ impl Contexts {
         }
         self.contexts.remove(name)
     }
+}
+
+fn add_creation_hints(error: CommandError) -> CommandError {
+    error
+        .hint("create a cluster: kvctl cluster up")
+        .hint("or connect to an existing one: kvctl context add NAME --endpoint URL --ca-file FILE --token-file FILE")
 }
 
 // Names of release 0.3.0.

@@ -74,7 +74,8 @@ fn print<T: Serialize, const COLUMNS: usize>(
         OutputMode::Json => session.ui.json(&items),
         OutputMode::Jsonl => items.iter().try_for_each(|item| session.ui.json_line(item)),
         OutputMode::Table => {
-            session.ui.line(draw_table(headings, &items.iter().map(|item| row(item).map(cell)).collect::<Vec<_>>()))
+            let rows: Vec<_> = items.iter().map(|item| row(item).map(cell)).collect();
+            session.ui.line(draw_table(headings, &rows))
         }
     }
 }

@@ -229,25 +229,34 @@ fn list(session: &Session, entries: &[Entry]) -> Result<(), CommandError> {
         return session.ui.json(&rows);
     }
 
-    // The table omits its last columns if no token uses them.
-    let keys = |prefix: Option<String>| prefix.map_or_else(|| "all".to_owned(), |prefix| format!("{prefix:?}…"));
+    session.ui.line(token_table(rows))
+}
+
+/// Draws the tokens, without the last columns if no token uses them.
+fn token_table(rows: Vec<TokenRow>) -> String {
     let has_limits = |row: &TokenRow| row.expires_at.is_some() || row.rate.is_some() || row.pacing.is_some();
     if rows.iter().any(has_limits) {
-        let cells = |row: TokenRow| {
-            let rate = row.rate.map_or_else(|| "unlimited".to_owned(), |rate| format!("{rate}/s"));
-            let rate = if row.pacing == Some("off") { format!("{rate}, pacing off") } else { rate };
-            [row.name, row.role, keys(row.prefix), row.expires_at.unwrap_or_else(|| "never".to_owned()), rate]
-        };
-        let rows: Vec<[String; 5]> = rows.into_iter().map(cells).collect();
-        return session.ui.line(draw_table(["name", "role", "keys", "expires", "rate"], &rows));
+        let rows: Vec<[String; 5]> = rows.into_iter().map(cells_with_limits).collect();
+        return draw_table(["name", "role", "keys", "expires", "rate"], &rows);
     }
 
     if rows.iter().all(|row| row.prefix.is_none()) {
         let rows: Vec<[String; 2]> = rows.into_iter().map(|row| [row.name, row.role]).collect();
-        return session.ui.line(draw_table(["name", "role"], &rows));
+        return draw_table(["name", "role"], &rows);
     }
-    let rows: Vec<[String; 3]> = rows.into_iter().map(|row| [row.name, row.role, keys(row.prefix)]).collect();
-    session.ui.line(draw_table(["name", "role", "keys"], &rows))
+    let rows: Vec<[String; 3]> = rows.into_iter().map(|row| [row.name, row.role, keys_cell(row.prefix)]).collect();
+    draw_table(["name", "role", "keys"], &rows)
+}
+
+fn cells_with_limits(row: TokenRow) -> [String; 5] {
+    let rate = row.rate.map_or_else(|| "unlimited".to_owned(), |rate| format!("{rate}/s"));
+    let rate = if row.pacing == Some("off") { format!("{rate}, pacing off") } else { rate };
+    [row.name, row.role, keys_cell(row.prefix), row.expires_at.unwrap_or_else(|| "never".to_owned()), rate]
+}
+
+/// Describes the keys that a token with this prefix covers.
+fn keys_cell(prefix: Option<String>) -> String {
+    prefix.map_or_else(|| "all".to_owned(), |prefix| format!("{prefix:?}…"))
 }
 
 // Names of release 0.3.0.

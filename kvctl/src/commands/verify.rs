@@ -232,6 +232,7 @@ pub(crate) async fn run_on(
     result
 }
 
+/// Translates the flags into options, and runs the checks on the source that `--from` names.
 async fn observe_and_report(
     session: &Session,
     target: Option<&Target>,

@@ -194,21 +194,31 @@ async fn numbered_versions(client: &Client, key: &[u8]) -> Result<(Vec<u64>, Opt
         }
 
         let Some(current) = current else { return Ok((saved, None)) };
-        let first_version = 1;
-        let Some(&newest) = saved.last() else { return Ok((saved, Some((first_version, current)))) };
-        let newest_value =
-            get(client, &terraform::version_key(key, newest)).await.map_err(read_error)?.unwrap_or_default();
-        // A write copies the current value to the history before it replaces it. If it failed in between, the newest
-        // saved version is the current one, and must not be listed twice.
-        if compressed_payload(&newest_value) == compressed_payload(&current) {
-            saved.pop();
-            return Ok((saved, Some((newest, current))));
-        }
-        return Ok((saved, Some((newest + 1, current))));
+        let number = number_current_version(client, key, &current, &mut saved).await?;
+        return Ok((saved, Some((number, current))));
     }
     Err(CommandError::failed(format!("the state {} keeps changing", name_from_key(key)))
         .hint("try again")
         .or_undetermined())
+}
+
+/// Returns the version number of the value `current`, and removes that number from `saved` if it is already there.
+async fn number_current_version(
+    client: &Client,
+    key: &[u8],
+    current: &[u8],
+    saved: &mut Vec<u64>,
+) -> Result<u64, CommandError> {
+    let first_version = 1;
+    let Some(&newest) = saved.last() else { return Ok(first_version) };
+    let newest_value = get(client, &terraform::version_key(key, newest)).await.map_err(read_error)?.unwrap_or_default();
+    // A write copies the current value to the history before it replaces it. If it failed in between, the newest
+    // saved version is the current one, and must not be listed twice.
+    if compressed_payload(&newest_value) == compressed_payload(current) {
+        saved.pop();
+        return Ok(newest);
+    }
+    Ok(newest + 1)
 }
 
 /// All versions of a state, newest first.
@@ -272,7 +282,7 @@ fn no_such_state(key: &[u8]) -> CommandError {
         .hint("list them: kvctl tfstate list")
 }
 
-/// The size check of `kvctl doctor`; none if the token sees no states.
+/// The size check of `kvctl doctor`. Returns `None` if there are no states, or the token may not list them (403).
 pub(crate) async fn check_state_sizes(client: &Client) -> Option<DoctorCheck> {
     let listed = clock::until(clock::monotonic_now() + CHECK_TIMEOUT, list(client, KEY_PREFIX.as_bytes())).await;
     let reason = match listed {
@@ -296,9 +306,10 @@ fn grade_state_sizes(states: &[StateSummary]) -> Option<DoctorCheck> {
             format!("{}, the largest at {largest}% of the size limit", pluralize(sizes.count(), "Terraform state"));
         return Some(DoctorCheck::new("tfstate", CheckGrade::Ok, found));
     }
-    let large = sizes.filter(|(percent, _)| *percent >= WARN_PERCENT);
-    let large: Vec<String> = large.map(|(percent, name)| format!("{name} ({percent}%)")).collect();
-    let found = format!("Terraform states near the size limit: {}", large.join(", "));
+
+    let near_limit = sizes.filter(|(percent, _)| *percent >= WARN_PERCENT);
+    let labels: Vec<String> = near_limit.map(|(percent, name)| format!("{name} ({percent}%)")).collect();
+    let found = format!("Terraform states near the size limit: {}", labels.join(", "));
     Some(
         DoctorCheck::new("tfstate", CheckGrade::Warning, found)
             .with_fix("split the configuration: Terraform cannot save a state above the limit"),

@@ -28,22 +28,22 @@ pub(super) async fn run(session: &Session) -> Result<Exit, CommandError> {
     match session.settings.output {
         OutputMode::Json => session.ui.json(&rows)?,
         OutputMode::Jsonl => rows.iter().try_for_each(|row| session.ui.json_line(row))?,
-        OutputMode::Table => {
-            let headings = [
-                "zone", "node", "state", "in ring", "epoch", "hints", "api", "version", "id", "keys", "free", "engine",
-            ];
-            let rows: Vec<_> = rows.into_iter().map(row_cells).collect();
-            // A narrow terminal drops the columns at the end of this list first.
-            let headings_by_priority = [
-                "node", "state", "zone", "in ring", "free", "keys", "api", "version", "engine", "epoch", "hints", "id",
-            ];
-            let columns_by_priority = headings_by_priority.map(|wanted| {
-                headings.iter().position(|heading| *heading == wanted).expect("invariant: both lists have all headings")
-            });
-            session.ui.line(draw_ranked_table(headings, columns_by_priority, &rows))?;
-        }
+        OutputMode::Table => session.ui.line(node_table(rows))?,
     }
     Ok(Exit::Ok)
+}
+
+fn node_table(rows: Vec<NodeListRow>) -> String {
+    let headings =
+        ["zone", "node", "state", "in ring", "epoch", "hints", "api", "version", "id", "keys", "free", "engine"];
+    let rows: Vec<_> = rows.into_iter().map(row_cells).collect();
+    // A narrow terminal drops the columns at the end of this list first.
+    let headings_by_priority =
+        ["node", "state", "zone", "in ring", "free", "keys", "api", "version", "engine", "epoch", "hints", "id"];
+    let columns_by_priority = headings_by_priority.map(|wanted| {
+        headings.iter().position(|heading| *heading == wanted).expect("invariant: both lists have all headings")
+    });
+    draw_ranked_table(headings, columns_by_priority, &rows)
 }
 
 fn row_cells(NodeListRow { node, store }: NodeListRow) -> [String; 12] {

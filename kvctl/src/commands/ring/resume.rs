@@ -33,11 +33,11 @@ pub struct RingResumeArgs {
 pub(super) async fn run(session: &Session, resume: &RingResumeArgs) -> Result<Exit, CommandError> {
     let request = RingChangeRequest { accept_risk: resume.accept_risk, ..RingChangeRequest::default() };
     let options = RebalanceOptions { dry_run: false, no_wait: false, timeout: resume.timeout };
-    let resumed = async {
+    let finish_rebalance = async {
         let client = members::ring_client(session, TIMEOUT, "the ring").await?;
         rebalance::run(session, &client, request, &options).await
     };
-    let (change, _) = with_ring_lock(session, resumed).await?;
+    let (change, _stage) = with_ring_lock(session, finish_rebalance).await?;
     if session.is_machine_readable() {
         session.ui.json(&change)?;
     } else {

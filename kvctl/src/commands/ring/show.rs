@@ -37,19 +37,24 @@ pub(super) async fn run(session: &Session, show: &RingShowArgs) -> Result<Exit, 
 
     session.ui.line(ring_summary(&ring, &partitions))?;
     if show.partitions {
-        let mut rows = Vec::new();
-        for entry in &partitions.partitions {
-            let mut transfers = ring.change.iter().flat_map(|change| &change.moving);
-            let moving = match transfers.find(|transfer| transfer.partition == entry.partition) {
-                Some(transfer) => format!("{} → {}", transfer.from, transfer.to),
-                None => String::new(),
-            };
-            let status = status_name(entry.status).to_owned();
-            rows.push([entry.partition.to_string(), entry.replicas.join(" "), status, moving]);
-        }
-        session.ui.line(draw_table(["partition", "replicas", "status", "moving"], &rows))?;
+        session.ui.line(partition_table(&ring, &partitions))?;
     }
     Ok(Exit::Ok)
+}
+
+/// Draws one row for each partition, with its transfer if it is moving to another node.
+fn partition_table(ring: &RingDocument, partitions: &PartitionsDocument) -> String {
+    let mut rows = Vec::new();
+    for entry in &partitions.partitions {
+        let mut transfers = ring.change.iter().flat_map(|change| &change.moving);
+        let moving = match transfers.find(|transfer| transfer.partition == entry.partition) {
+            Some(transfer) => format!("{} → {}", transfer.from, transfer.to),
+            None => String::new(),
+        };
+        let status = status_name(entry.status).to_owned();
+        rows.push([entry.partition.to_string(), entry.replicas.join(" "), status, moving]);
+    }
+    draw_table(["partition", "replicas", "status", "moving"], &rows)
 }
 
 fn status_name(status: PartitionStatus) -> &'static str {

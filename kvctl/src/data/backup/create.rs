@@ -61,14 +61,7 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let mut head = BackupHeader::new(&cluster, client.cluster_id().await?, &options.prefix, clock::wall_micros());
     head.without_quorum = options.consistency == Consistency::One;
     let name = name::for_new_backup(&head, options.compress, !recipients.is_empty());
-    let request =
-        DestinationRequest { head: &head, name: &name, resume: options.resume, needs_store: options.keep.is_some() };
-    let mut target = BackupDestination::open(session, &options.to, &request).await?;
-    // Ctrl-C must stop the command gracefully, so that a partial file or upload is cleaned up. A stream has no
-    // location, and nothing to clean up.
-    if target.location.is_some() {
-        session.interruption.end_orderly();
-    }
+    let mut target = open_destination(session, options, &head, &name).await?;
 
     let task = session.ui.progress().task(format!("backup of {cluster}"));
     let begun = clock::monotonic_now();
@@ -92,19 +85,12 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
 
     if head.without_quorum {
         session.ui.warn("warning: this backup was read without a quorum; it may miss keys and hold stale values");
-    }
-    // Only a quorum read of all keys counts as the cluster's latest backup.
-    let counts_as_latest = options.prefix.is_empty() && !head.without_quorum;
-    if counts_as_latest && let Err(error) = record_backup_time(session, &head, options.warn_after).await {
-        session.ui.warn(format!("warning: the backup is complete, but its time was not recorded: {}", error.message()));
+    } else if options.prefix.is_empty() {
+        record_as_latest(session, &head, options.warn_after, location.as_deref()).await;
     }
 
-    // A stream leaves no file to remember, and no older backups to delete.
+    // A stream leaves no file to report, and no older backups to delete.
     let Some(file) = location else { return Ok(None) };
-    if counts_as_latest && let Ok(managed_cluster) = ClusterHandle::of_session(session) {
-        managed_cluster.note_backup(&file, Duration::from_micros(head.micros()).as_secs());
-    }
-
     let deleted = match (store, options.keep) {
         (Some((store, name)), Some(keep)) => expire::run(session, &store, &name, contents, keep.get())
             .await
@@ -112,6 +98,41 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
         _ => Vec::new(),
     };
     Ok(Some(WrittenBackup { file, keys: checksum.keys, sha256: checksum.sha256, deleted }))
+}
+
+/// Opens `options.to`. If that is a directory or an S3 prefix, a new backup gets the file name `name` there.
+async fn open_destination(
+    session: &Session,
+    options: &BackupOptions,
+    head: &BackupHeader,
+    name: &str,
+) -> Result<BackupDestination, CommandError> {
+    let request = DestinationRequest { head, name, resume: options.resume, needs_store: options.keep.is_some() };
+    let target = BackupDestination::open(session, &options.to, &request).await?;
+    // Ctrl-C must stop the command gracefully, so that a partial file or upload is cleaned up. A stream has no
+    // location, and nothing to clean up.
+    if target.location.is_some() {
+        session.interruption.end_orderly();
+    }
+    Ok(target)
+}
+
+/// Records a quorum backup of all keys as the latest one: its time in the cluster, and its `location` on this machine
+/// if the cluster is managed from here. A stream has no location.
+async fn record_as_latest(
+    session: &Session,
+    head: &BackupHeader,
+    warn_after: Option<Duration>,
+    location: Option<&str>,
+) {
+    if let Err(error) = record_backup_time(session, head, warn_after).await {
+        session.ui.warn(format!("warning: the backup is complete, but its time was not recorded: {}", error.message()));
+    }
+    if let Some(file) = location
+        && let Ok(managed_cluster) = ClusterHandle::of_session(session)
+    {
+        managed_cluster.note_backup(file, Duration::from_micros(head.micros()).as_secs());
+    }
 }
 
 /// Reports when the latest full backup began, so that the cluster can warn once that is older than `warn_after`.
@@ -125,12 +146,10 @@ async fn record_backup_time(
     let Ok(age_millis) = u32::try_from(age.as_millis()) else {
         return Ok(());
     };
-    let max_age_seconds = warn_after.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX));
+    let max_age_seconds = warn_after.map(|limit| u32::try_from(limit.as_secs()).unwrap_or(u32::MAX));
 
-    // The load balancer of a cluster in AWS forwards only key requests, so this request needs a tunnel there.
-    // `client_of_nodes` fails in that case. Its client and its error text are not used, so its arguments are dummies.
-    let is_behind_balancer = session.client_of_nodes(Duration::ZERO, "").is_err();
-    let _tunnels = if is_behind_balancer { dispatch::open_access(session, ApiAccess::AnyNode).await? } else { None };
+    let _tunnels =
+        if is_behind_balancer(session) { dispatch::open_access(session, ApiAccess::AnyNode).await? } else { None };
 
     match bulk::client(session)?.record_backup(&BackupRequest { age_millis, max_age_seconds }).await {
         Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => {
@@ -140,7 +159,7 @@ async fn record_backup_time(
             Ok(())
         }
         // The cluster has recorded a lower age limit than the requested one.
-        Ok(recorded) if max_age_seconds.is_some_and(|age| u64::from(age) > recorded.max_age_seconds) => {
+        Ok(recorded) if max_age_seconds.is_some_and(|requested| u64::from(requested) > recorded.max_age_seconds) => {
             session
                 .ui
                 .warn("warning: the backup was recorded, but not --warn-after; more than 35 days need an admin token");
@@ -149,6 +168,13 @@ async fn record_backup_time(
         Ok(_) => Ok(()),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Whether kvctl reaches the cluster only through its AWS load balancer. That forwards only key requests, so any other
+/// request needs a tunnel.
+fn is_behind_balancer(session: &Session) -> bool {
+    // Only the failure matters, so the timeout and the text for the error message are placeholders.
+    session.client_of_nodes(Duration::ZERO, "").is_err()
 }
 
 fn pack_error(error: &std::io::Error) -> CommandError {
@@ -183,17 +209,7 @@ impl BackupTransfer<'_> {
             }
         };
 
-        // In byte order, the successor of a key is that key with a zero byte appended.
-        let start = if last_key.is_empty() { None } else { Some([backup::decode_key(&last_key), vec![0]].concat()) };
-        let query = ListQuery {
-            prefix: self.options.prefix.clone(),
-            start,
-            form: Some(Form::Records),
-            consistency: Some(self.options.consistency),
-            ..ListQuery::default()
-        };
-        // A backup includes the saved versions of Terraform states.
-        let mut pages = PageCursor::new(client.listing_history(true), query);
+        let mut pages = self.pages_after(&client, &last_key);
 
         loop {
             let items = tokio::select! {
@@ -223,6 +239,21 @@ impl BackupTransfer<'_> {
         let trailer = self.packer.finish().map_err(|error| pack_error(&error))?;
         self.sink.write(self.session, &trailer).await?;
         Ok(checksum)
+    }
+
+    /// Lists the records to back up that follow `last_key`, or all of them if it is empty.
+    fn pages_after(&self, client: &Client, last_key: &str) -> PageCursor {
+        // In byte order, the successor of a key is that key with a zero byte appended.
+        let start = if last_key.is_empty() { None } else { Some([backup::decode_key(last_key), vec![0]].concat()) };
+        let query = ListQuery {
+            prefix: self.options.prefix.clone(),
+            start,
+            form: Some(Form::Records),
+            consistency: Some(self.options.consistency),
+            ..ListQuery::default()
+        };
+        // A backup includes the saved versions of Terraform states.
+        PageCursor::new(client.listing_history(true), query)
     }
 
     async fn put(&mut self, text: Vec<u8>) -> Result<(), CommandError> {

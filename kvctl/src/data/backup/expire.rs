@@ -5,7 +5,7 @@
 use formats::choice;
 use formats::envelope::Identities;
 use formats::name::{self, BackupContents, BackupEntry};
-use formats::retention;
+use formats::retention::{self, RetentionPlan};
 use kvnode_runtime::clock;
 
 use super::counts;
@@ -24,8 +24,8 @@ pub(super) async fn run(
     keep: usize,
 ) -> Result<Vec<String>, CommandError> {
     let identities = Identities::default();
-    // A series is the backups with one cluster name, cluster id and key prefix. Release 0.2.0 put none into its file
-    // names and recorded no cluster id, so its backups never expire.
+    // A series is the backups with one cluster name, cluster id and key prefix. A backup whose file name has no series
+    // never expires: the user named it, or it is from release 0.2.0, which recorded no cluster id.
     let has_series = |file: &str| name::parse(file).is_some_and(|parsed| parsed.series.is_some());
     let mut entries = store.catalog(&identities, has_series).await?.entries;
     let Some(position) = entries.iter().position(|entry| entry.name == file) else {
@@ -47,20 +47,7 @@ pub(super) async fn run(
     counts::fill_missing(store, &mut same_series, &identities).await;
     let plan = retention::plan(&same_series, &new, keep);
 
-    for sharp_drop in &plan.drops {
-        let kept = store.display_path(&sharp_drop.before.name);
-        session.ui.warn(format!("warning: --keep leaves {kept}, the last backup before {}", describe_drop(sharp_drop)));
-    }
-
-    warn_of_future_date(session, store, &same_series);
-
-    let note_kept = |count: usize, reason: &str| {
-        if count > 0 {
-            session.ui.note(format!("note: --keep leaves {} {reason} for you to delete", pluralize(count, "backup")));
-        }
-    };
-    note_kept(other_series.len(), "with another cluster id or none");
-    note_kept(plan.uncounted.len(), "whose keys it cannot count");
+    explain_kept_backups(session, store, &plan, &same_series, &other_series);
 
     let mut deleted = Vec::new();
     for entry in plan.expired {
@@ -70,6 +57,31 @@ pub(super) async fn run(
         deleted.push(store.display_path(&entry.name));
     }
     Ok(deleted)
+}
+
+/// Explains why backups stay beyond `--keep`. `same_series` are the backups with the new one's cluster id, and
+/// `other_series` those with another id or none.
+fn explain_kept_backups(
+    session: &Session,
+    store: &BackupStore,
+    plan: &RetentionPlan<'_, '_>,
+    same_series: &[BackupEntry],
+    other_series: &[BackupEntry],
+) {
+    for sharp_drop in &plan.drops {
+        let kept = store.display_path(&sharp_drop.before.name);
+        session.ui.warn(format!("warning: --keep leaves {kept}, the last backup before {}", describe_drop(sharp_drop)));
+    }
+
+    warn_of_future_date(session, store, same_series);
+
+    let note_kept = |count: usize, reason: &str| {
+        if count > 0 {
+            session.ui.note(format!("note: --keep leaves {} {reason} for you to delete", pluralize(count, "backup")));
+        }
+    };
+    note_kept(other_series.len(), "with another cluster id or none");
+    note_kept(plan.uncounted.len(), "whose keys it cannot count");
 }
 
 /// Warns of a backup whose date lies ahead, because this machine's clock may then be behind.

@@ -27,25 +27,26 @@ pub(crate) struct RestorePreview {
     pub(crate) expired: u64,
 }
 
-/// Compares the entries with the cluster. All their keys must have the prefix `common`.
+/// Compares the entries with the cluster. All their keys must have the prefix `common_prefix`.
+/// With `overwrite`, an existing key counts as overwritten, and otherwise as kept.
 pub(super) async fn compare(
     client: Client,
-    common: &[u8],
+    common_prefix: &[u8],
     overwrite: bool,
     task: &ProgressTask,
     entries: &mut dyn EntrySource,
 ) -> Result<RestorePreview, CommandError> {
-    let mut current = RecordLookup::new(client, common);
+    let mut cluster_records = RecordLookup::new(client, common_prefix);
     let mut preview = RestorePreview::default();
-    let mut read = 0;
+    let mut keys_read = 0;
     entries.restart()?;
     while let Some(line) = entries.next_entry()? {
-        read += 1;
-        if read % bulk::YIELD_EVERY == 0 {
-            task.waiting(&pluralize(read, "key"));
+        keys_read += 1;
+        if keys_read % bulk::YIELD_EVERY == 0 {
+            task.waiting(&pluralize(keys_read, "key"));
         }
 
-        let existing = current.get(&decode_key(&line.key)).await?;
+        let existing = cluster_records.get(&decode_key(&line.key)).await?;
         if bulk::has_expired(&line) {
             preview.expired += 1;
             continue;

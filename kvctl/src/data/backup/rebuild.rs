@@ -17,6 +17,7 @@ use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::ui::{OutputMode, pluralize};
 
+/// Verifies the backup at `source`, runs `cluster up`, and loads the backup. `identities` are private key files.
 pub(crate) async fn run(
     session: &Session,
     target: &Target,
@@ -37,12 +38,7 @@ pub(crate) async fn run(
         cluster: None,
         identities: identities.to_vec(),
     };
-    // The new cluster has no id yet, so backups are matched by its name alone.
-    let find_target = async || Some(BackupSeries::new(&cluster, None, b""));
-    let backup = restore::prepare(&restore_session, &options, find_target).await;
-    // An error may end by suggesting `--cluster` or `--prefix`. That advice is cut off, because `up` lacks these flags.
-    let without_flag_advice = |text: &str| text.split(", or choose with --").next().unwrap_or(text).to_owned();
-    let backup = backup.map_err(|error| error.map_text(without_flag_advice))?;
+    let backup = prepare_backup(&restore_session, &options, &cluster).await?;
 
     let file = quote_path(Path::new(&backup.verified.location));
     session.ui.note(format!("restores {file}: {}", backup.verified.summary()));
@@ -62,8 +58,22 @@ pub(crate) async fn run(
     Ok(if restore_exit == Exit::Ok { up_exit } else { restore_exit })
 }
 
-/// Loads the backup into the rebuilt cluster. An unchanged cluster id shows that the data was never lost, and is
-/// refused.
+/// Chooses and verifies the backup for the cluster that `up` will create.
+async fn prepare_backup(
+    session: &Session,
+    options: &RestoreOptions,
+    cluster: &str,
+) -> Result<PreparedBackup, CommandError> {
+    // The new cluster has no id yet, so backups are matched by its name alone.
+    let find_target = async || Some(BackupSeries::new(cluster, None, b""));
+    let backup = restore::prepare(session, options, find_target).await;
+    // An error may end by suggesting `--cluster` or `--prefix`. That advice is cut off, because `up` lacks these flags.
+    let without_flag_advice = |text: &str| text.split(", or choose with --").next().unwrap_or(text).to_owned();
+    backup.map_err(|error| error.map_text(without_flag_advice))
+}
+
+/// Loads the backup into the rebuilt cluster. Refuses if the cluster still has the id in the backup's header, because
+/// its data was then never lost.
 async fn load(session: &Session, options: &RestoreOptions, backup: PreparedBackup) -> Result<Exit, CommandError> {
     let _tunnels = dispatch::open_tunnels(session, ApiAccess::Keys).await?;
     let id = bulk::client(session)?.cluster_id().await?;

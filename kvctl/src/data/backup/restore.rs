@@ -133,6 +133,7 @@ pub(super) async fn prepare(
     Ok(PreparedBackup { source, identities, verified })
 }
 
+/// Checks the token, and stores the backup's keys in the cluster. A dry run only compares backup and cluster.
 pub(super) async fn load(
     session: &Session,
     options: &RestoreOptions,
@@ -159,18 +160,23 @@ pub(super) async fn load(
     }
 
     if options.overwrite {
-        let what = format!(
-            "This replaces up to {} in {cluster} with those from: {}",
-            pluralize(keys, "value"),
-            describe_backup(&verified.head)
-        );
-        session.ui.confirm(&what, &cluster)?;
+        confirm_overwrite(session, &cluster, &verified)?;
     }
 
     // Unlike an import, a restore continues past keys that the cluster refuses: a backup cannot be edited.
     let load_options =
         LoadOptions { total: keys, prefix: common_prefix.unwrap_or(prefix), overwrite: options.overwrite, undo_file };
     Ok(RestoreOutcome::Restored(bulk::load_entries(session, client, &mut entries, &load_options).await?))
+}
+
+/// Has the user confirm, by typing the cluster's name, that the backup replaces existing values.
+fn confirm_overwrite(session: &Session, cluster: &str, verified: &VerifiedBackup) -> Result<(), CommandError> {
+    let what = format!(
+        "This replaces up to {} in {cluster} with those from: {}",
+        pluralize(verified.selection.keys, "value"),
+        describe_backup(&verified.head)
+    );
+    session.ui.confirm(&what, cluster)
 }
 
 /// Fails if the cluster would refuse any entry, and otherwise previews the restore. Returns `None`, after a warning, if
@@ -234,15 +240,8 @@ async fn open(
             let prefix = BackupStore::prefix_of(key);
             // Without a trailing slash, the key may name one backup or a directory of them.
             let may_name_object = prefix != key;
-            if may_name_object {
-                match store::download(session, &bucket, key).await {
-                    Ok(Some(file)) => return Ok((single_backup(file), find_target().await)),
-                    Ok(None) => {}
-                    // An IAM policy for `prefix/*` denies reading the key `prefix` itself. So a denied key is tried as
-                    // a directory, unless it is named like a backup.
-                    Err(error) if error.exit() == Exit::Credentials && !key.contains(".jsonl") => {}
-                    Err(error) => return Err(error),
-                }
+            if may_name_object && let Some(file) = download_if_object(session, &bucket, key).await? {
+                return Ok((single_backup(file), find_target().await));
             }
             BackupStore::Bucket { bucket, name: name.to_owned(), prefix }
         }
@@ -259,6 +258,16 @@ async fn open(
     Ok((BackupSource { file, location: store.display_path(&entry.name), expected: Some(entry.series) }, target))
 }
 
+/// Downloads the object `key`. Returns `None` if the key should be tried as a directory instead.
+async fn download_if_object(session: &Session, bucket: &BackupBucket, key: &str) -> Result<Option<File>, CommandError> {
+    let is_named_like_backup = key.contains(".jsonl");
+    match store::download(session, bucket, key).await {
+        // An IAM policy for `prefix/*` denies reading the key `prefix` itself, so a denied key may be a directory.
+        Err(error) if error.exit() == Exit::Credentials && !is_named_like_backup => Ok(None),
+        result => result,
+    }
+}
+
 /// Reads the whole backup to verify its checksums, and counts the keys that `--prefix` selects.
 async fn verify(
     session: &Session,
@@ -272,16 +281,16 @@ async fn verify(
 
     let task = session.ui.progress().task(format!("check of {location}"));
     let mut selection = KeySummary::default();
-    let mut read = 0;
+    let mut keys_read = 0;
     let prefix = options.prefix.as_deref().unwrap_or_default();
     while let Some(line) = reader.next_key().map_err(|error| corruption_error(source, &reader, &error))? {
         let key = backup::decode_key(&line.key);
         if key.starts_with(prefix) {
             selection.add(&key);
         }
-        read += 1;
-        if read % YIELD_EVERY == 0 {
-            task.waiting(&pluralize(read, "key"));
+        keys_read += 1;
+        if keys_read % YIELD_EVERY == 0 {
+            task.waiting(&pluralize(keys_read, "key"));
             // Reading never awaits, so Ctrl-C can take effect only here.
             tokio::task::yield_now().await;
         }
@@ -294,13 +303,18 @@ async fn verify(
     if !reader.checker.skipped.is_empty() {
         session.ui.warn(format!("warning: unknown fields are ignored: {:?}", reader.checker.skipped));
     }
+    warn_of_missing_keys(session, options, &verified);
+    Ok(verified)
+}
+
+/// Warns if an intact backup may lack keys that the user expects.
+fn warn_of_missing_keys(session: &Session, options: &RestoreOptions, verified: &VerifiedBackup) {
     if verified.head.without_quorum {
         session.ui.warn("warning: this backup was read without a quorum; it may miss keys and hold stale values");
     }
     if options.prefix.is_some() && verified.selection.keys == 0 {
         session.ui.warn("warning: no key of the backup has that prefix");
     }
-    Ok(verified)
 }
 
 /// Refuses a backup whose header contradicts its name or the flags.

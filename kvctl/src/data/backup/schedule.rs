@@ -67,8 +67,8 @@ pub(crate) fn run(
     calendar: &str,
     destination: &UnitDestination,
 ) -> Result<BackupUnits, CommandError> {
-    // The keys and credentials are read only to fail now, and not in the first unattended run.
     check_calendar(session, calendar)?;
+    // Reading the age keys and the credentials reveals a mistake now, before the first unattended run.
     age_keys::load_recipients(&options.encrypt_to)?;
     let to = absolute_target(&options.to)?;
     let (cluster, context) = session.context()?;
@@ -76,11 +76,7 @@ pub(crate) fn run(
 
     let is_user_unit = matches!(destination, UnitDestination::Install) && !geteuid().is_root();
     let user = User::from_uid(geteuid()).ok().flatten();
-    let directory = match (destination, &user) {
-        (UnitDestination::Write(directory), _) => directory.clone(),
-        (_, Some(user)) if is_user_unit => user.dir.join(".config/systemd/user"),
-        _ => SYSTEM_UNIT_DIR.into(),
-    };
+    let directory = unit_directory(destination, user.as_ref(), is_user_unit);
 
     let user_name = user.map_or_else(|| geteuid().to_string(), |user| user.name);
     // `BackupSeries` reduces the cluster's name to the characters that are safe in a file name.
@@ -96,12 +92,7 @@ pub(crate) fn run(
     let units = job.units(&directory);
 
     confirm_replacement(session, &job, &units, destination)?;
-    if options.keep.is_none() {
-        session.ui.note("note: without --keep N, old backups are never deleted");
-    }
-    if matches!(BackupLocation::parse(&options.to)?, BackupLocation::S3 { .. }) {
-        session.ui.note("note: the service gets no keys from this shell; it needs a role or a profile in ~/.aws");
-    }
+    note_caveats(session, options)?;
 
     if !matches!(destination, UnitDestination::Print) {
         write(&directory, &units)?;
@@ -110,6 +101,26 @@ pub(crate) fn run(
         activate(session, &job.name, is_user_unit)?;
     }
     Ok(units)
+}
+
+/// Returns where the units belong. `user` is `None` if the current user's account could not be looked up.
+fn unit_directory(destination: &UnitDestination, user: Option<&User>, is_user_unit: bool) -> PathBuf {
+    match (destination, user) {
+        (UnitDestination::Write(directory), _) => directory.clone(),
+        (_, Some(user)) if is_user_unit => user.dir.join(".config/systemd/user"),
+        _ => SYSTEM_UNIT_DIR.into(),
+    }
+}
+
+/// Mentions what the scheduled backup will lack: the deletion of old backups, or the AWS keys of this shell.
+fn note_caveats(session: &Session, options: &BackupOptions) -> Result<(), CommandError> {
+    if options.keep.is_none() {
+        session.ui.note("note: without --keep N, old backups are never deleted");
+    }
+    if matches!(BackupLocation::parse(&options.to)?, BackupLocation::S3 { .. }) {
+        session.ui.note("note: the service gets no keys from this shell; it needs a role or a profile in ~/.aws");
+    }
+    Ok(())
 }
 
 /// Returns the name of the units for this cluster, target and key prefix.
@@ -146,7 +157,8 @@ fn replaced_value(unit: &UnitFile, setting: &str) -> Option<String> {
     if old == value(&unit.text) { None } else { Some(old) }
 }
 
-/// Reports a changed schedule or command. A person is asked first, but configuration management only gets the warning.
+/// Warns if the units change an existing schedule or command. In an interactive session, the user must also confirm
+/// a changed schedule before it is written.
 fn confirm_replacement(
     session: &Session,
     job: &BackupJob,
@@ -228,6 +240,17 @@ fn backup_command_line(
         args.push(OsString::from_vec([b"--", name.as_bytes(), b"=", value.as_bytes()].concat()));
     };
 
+    add_connection_flags(session, &mut add_flag)?;
+    add_backup_flags(options, calendar, &mut add_flag)?;
+    if options.compress {
+        args.push("--compress".into());
+    }
+    args.push(to);
+    Ok(args)
+}
+
+/// Passes the name and value of each flag that selects the cluster and its token to `add_flag`.
+fn add_connection_flags(session: &Session, mut add_flag: impl FnMut(&str, &OsStr)) -> Result<(), CommandError> {
     // The cluster is always named, so that a later change of the current context cannot redirect the service.
     let connection = &session.settings.reach;
     let (name, context) = session.context()?;
@@ -243,7 +266,16 @@ fn backup_command_line(
     if let Some(file) = &connection.token_file {
         add_flag("token-file", &absolute_path(file)?);
     }
+    Ok(())
+}
 
+/// Passes the name and value of each backup option to `add_flag`. A `calendar` such as `daily` supplies the default
+/// for `--warn-after`.
+fn add_backup_flags(
+    options: &BackupOptions,
+    calendar: &str,
+    mut add_flag: impl FnMut(&str, &OsStr),
+) -> Result<(), CommandError> {
     if !options.prefix.is_empty() {
         add_flag("prefix", OsStr::from_bytes(&options.prefix));
     }
@@ -267,12 +299,7 @@ fn backup_command_line(
     if let Some(age) = explicit_age.or(default_age) {
         add_flag("warn-after", age.as_ref());
     }
-
-    if options.compress {
-        args.push("--compress".into());
-    }
-    args.push(to);
-    Ok(args)
+    Ok(())
 }
 
 /// The setting of a unit in which a word stands.
@@ -303,12 +330,7 @@ impl BackupJob {
         let Self { name, cluster, calendar, .. } = self;
         let command: Vec<String> =
             self.command.iter().map(|word| quote_unit_word(word, UnitSetting::ExecStart)).collect();
-        let user = self.user.iter().map(|user| format!("User={user}\n"));
-        let environment = self
-            .environment
-            .iter()
-            .map(|variable| format!("Environment={}\n", quote_unit_word(variable, UnitSetting::Environment)));
-        let optional_lines: String = user.chain(environment).collect();
+        let optional_lines = self.user_and_environment_lines();
 
         let service = format!(
             "[Unit]\nDescription=Backup of the kvstore cluster {cluster}\n\
@@ -324,6 +346,15 @@ impl BackupJob {
         );
         let unit = |kind, text| UnitFile { path: directory.join(format!("{name}.{kind}")), text };
         BackupUnits { service: unit("service", service), timer: unit("timer", timer) }
+    }
+
+    fn user_and_environment_lines(&self) -> String {
+        let user = self.user.iter().map(|user| format!("User={user}\n"));
+        let environment = self
+            .environment
+            .iter()
+            .map(|variable| format!("Environment={}\n", quote_unit_word(variable, UnitSetting::Environment)));
+        user.chain(environment).collect()
     }
 }
 

@@ -61,7 +61,8 @@ async fn no_choice_error(
     reason: ChoiceError,
     identities: &Identities,
 ) -> CommandError {
-    let location = store.display_path("");
+    let no_file_name = "";
+    let location = store.display_path(no_file_name);
     let newest = choice::newest_per_series(entries);
     if newest.is_empty() {
         return CommandError::failed(format!("there is no backup in {location}"));

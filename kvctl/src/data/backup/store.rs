@@ -40,8 +40,7 @@ impl<'a> BackupLocation<'a> {
     /// Parses `-`, an S3 URL or a local path. Text that is not UTF-8 is always a path.
     pub(super) fn parse(named: &'a Path) -> Result<Self, CommandError> {
         let text = named.to_str().unwrap_or_default();
-        let is_scheme = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        match text.split_once("://").filter(is_scheme) {
+        match split_scheme(text) {
             None if text == "-" => Ok(Self::Stream),
             None => check_path(text).map(|()| Self::Path(named)),
             Some(("s3" | "S3", rest)) => {
@@ -55,6 +54,11 @@ impl<'a> BackupLocation<'a> {
                 .hint("name a file, a directory or s3://BUCKET/PREFIX, or use - and a pipe")),
         }
     }
+}
+
+/// Splits `SCHEME://REST`. Returns `None` for any other text, such as a path that merely contains `://`.
+fn split_scheme(text: &str) -> Option<(&str, &str)> {
+    text.split_once("://").filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()))
 }
 
 /// Refuses a relative path that looks like a URL, a remote path or an unexpanded home directory.
@@ -134,6 +138,7 @@ impl BackupStore {
     /// Lists the files that may be backups.
     async fn files(&self) -> Result<Vec<StoredFile>, CommandError> {
         match self {
+            // With an empty file name, the error names the directory itself.
             Self::Directory(path) => list_files(path).map_err(|error| self.read_error("", &error)),
             Self::Bucket { bucket, prefix, .. } => {
                 let mut files = Vec::new();

@@ -132,6 +132,7 @@ impl BackupDestination {
     }
 }
 
+/// Continues an unfinished backup for `--resume`. Otherwise removes what failed backups left, and starts a new file.
 fn open_in_directory(
     session: &Session,
     directory: &Path,

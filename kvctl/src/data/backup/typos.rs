@@ -48,8 +48,7 @@ pub(crate) fn check_arguments(target: &Path, extra: Option<&Path>) -> Result<(),
 /// Checks the extension of a named file against the flags, and returns whether it asks for compression.
 /// With `needs_store`, as for `--keep`, a path that does not exist yet is taken as a directory.
 pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: bool) -> Result<bool, CommandError> {
-    let FileExtension { is_zstd, is_age, is_foreign: is_other_format, promises_encryption } =
-        FileExtension::of(&options.to);
+    let FileExtension { is_zstd, is_age, is_foreign: is_other_format, .. } = FileExtension::of(&options.to);
     let shown = options.to.display();
 
     // The extension of a directory, a device, a pipe or an S3 prefix says nothing about the backup's format.
@@ -64,6 +63,16 @@ pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: boo
         }
         _ => {}
     }
+
+    check_promised_format(ui, options)?;
+    Ok(is_zstd)
+}
+
+/// Refuses an extension that contradicts the flags, and warns of a format that kvctl does not write.
+fn check_promised_format(ui: &Ui, options: &BackupOptions) -> Result<(), CommandError> {
+    let FileExtension { is_zstd, is_foreign: is_other_format, promises_encryption, .. } =
+        FileExtension::of(&options.to);
+    let shown = options.to.display();
 
     if promises_encryption && options.encrypt_to.is_empty() {
         let message = format!("{shown} is named like an encrypted file, but the backup would not be encrypted");
@@ -80,5 +89,5 @@ pub(crate) fn check_extension(ui: &Ui, options: &BackupOptions, needs_store: boo
     if is_other_format && !is_generic {
         ui.warn(format!("warning: {shown} names a format that kvctl does not write; a restore reads the file anyway"));
     }
-    Ok(is_zstd)
+    Ok(())
 }

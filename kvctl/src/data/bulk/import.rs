@@ -3,6 +3,7 @@
 //! The whole input is checked and converted into a temporary file before the first key is stored, and all its errors
 //! are reported at once. Of several entries for one key, only the last is sent.
 
+use std::fs::File;
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
@@ -38,20 +39,13 @@ pub(crate) enum ImportOutcome {
 
 /// Converts the input into a staging file, checks its entries, and stores them unless this is a dry run.
 pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<ImportOutcome, CommandError> {
-    let ImportOptions { from, format, values, add_prefix, .. } = options;
+    let from = &options.from;
     let undo_file = options.undo_file.as_deref();
     if let Some(path) = undo_file {
         undo::check_path(path)?;
     }
 
-    let file_name = from.file_name().unwrap_or_default().to_string_lossy();
-    let convert_options = ConvertOptions { format: *format, values: *values, file_name: &file_name, add_prefix };
-    let source = open_stream(from)?;
-    let staging_file = temp_file(session)?;
-    let report = import::convert(source, &convert_options, &mut BufWriter::new(&staging_file))
-        .map_err(|error| import_error(from, &error))?;
-    refuse_invalid(from, &report)?;
-
+    let (staging_file, report) = convert_input(session, options)?;
     print_warnings(session, from, &report);
 
     let staging_error = |error| temp_file_error(&error);
@@ -89,6 +83,19 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     load_entries(session, client, &mut staged, &load_options).await.map(ImportOutcome::Stored)
 }
 
+/// Converts the input into a temporary file. Fails if any entry is invalid.
+fn convert_input(session: &Session, options: &ImportOptions) -> Result<(File, ConversionReport), CommandError> {
+    let ImportOptions { from, format, values, add_prefix, .. } = options;
+    let file_name = from.file_name().unwrap_or_default().to_string_lossy();
+    let convert_options = ConvertOptions { format: *format, values: *values, file_name: &file_name, add_prefix };
+    let source = open_stream(from)?;
+    let staging_file = temp_file(session)?;
+    let report = import::convert(source, &convert_options, &mut BufWriter::new(&staging_file))
+        .map_err(|error| import_error(from, &error))?;
+    refuse_invalid(from, &report)?;
+    Ok((staging_file, report))
+}
+
 fn print_warnings(session: &Session, from: &Path, report: &ConversionReport) {
     for warning in &report.warnings {
         session.ui.warn(format!("warning: {warning}"));
@@ -118,9 +125,10 @@ fn refuse_unstorable(from: &Path, refusals: &preflight::RefusedEntries) -> Resul
     Err(error.hint("correct or remove these entries"))
 }
 
+/// Fails if the input has invalid entries, with each reported error as a hint.
 fn refuse_invalid(from: &Path, report: &ConversionReport) -> Result<(), CommandError> {
-    let errors_name_lines = report.errors.iter().all(|error| error.starts_with("line"));
-    let unit = if errors_name_lines { "lines" } else { "entries" };
+    let has_line_numbers = report.errors.iter().all(|error| error.starts_with("line"));
+    let unit = if has_line_numbers { "lines" } else { "entries" };
     let message = match report.invalid {
         0 => return Ok(()),
         1 => format!("{} has an error; nothing was changed", from.display()),

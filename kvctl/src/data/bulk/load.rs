@@ -108,7 +108,7 @@ async fn store_entries(
     let task = session.ui.progress().task("store");
     let mut sender = BatchSender::new(client);
     let mut expired = 0;
-    let mut read = 0;
+    let mut keys_read = 0;
     // From here on, Ctrl-C lets the queued writes finish first.
     session.interruption.end_orderly();
 
@@ -116,7 +116,7 @@ async fn store_entries(
     while let Some(line) = entries.next_entry()? {
         // The saved versions are in the order of the entries. An expired entry must consume its version too.
         let etag = match &mut saved {
-            Some(saved) => saved.next_if(|key| decode_key(key) == decode_key(&line.key))?.map(|(_, etag)| etag),
+            Some(saved) => take_saved_etag(saved, &line)?,
             None => None,
         };
         if has_expired(&line) {
@@ -125,13 +125,13 @@ async fn store_entries(
             sender.push(put_operation(line, etag, is_unconditional)).await?;
         }
 
-        read += 1;
-        if read % YIELD_EVERY == 0 {
-            task.waiting(&format!("{read} of {total} keys"));
+        keys_read += 1;
+        if keys_read % YIELD_EVERY == 0 {
+            task.waiting(&format!("{keys_read} of {total} keys"));
         }
         if session.interruption.is_requested() {
             sender.finish().await?;
-            let message = format!("interrupted after {read} of {total} keys");
+            let message = format!("interrupted after {keys_read} of {total} keys");
             return Err(CommandError::new(Exit::Interrupted, message).hint("run the same command again to continue"));
         }
     }
@@ -140,6 +140,12 @@ async fn store_entries(
     tally.expired += expired;
     task.done(&pluralize(tally.done, "key"));
     Ok(tally)
+}
+
+/// Consumes the next saved version and returns its ETag, if it is that of this entry's key.
+fn take_saved_etag(saved: &mut SavedVersions, line: &Line) -> Result<Option<String>, CommandError> {
+    let version = saved.next_if(|key| decode_key(key) == decode_key(&line.key))?;
+    Ok(version.map(|(_key, etag)| etag))
 }
 
 pub(crate) fn has_expired(line: &Line) -> bool {
@@ -164,7 +170,8 @@ fn put_operation(line: Line, if_match: Option<String>, is_unconditional: bool) -
     }
 }
 
-/// Reports the counts of keys; exit 1 if some were refused, and 14 if some could not be overwritten.
+/// Reports the counts of keys. Fails if the cluster refused some, or else with `Exit::Partial` if `overwrite` is set
+/// and some were kept.
 pub(crate) fn report_write_counts(
     session: &Session,
     tally: &WriteCounts,

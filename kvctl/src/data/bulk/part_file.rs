@@ -66,21 +66,7 @@ impl PartFile {
         }
 
         let mut file = Self::lock(path, &mut OpenOptions::new())?;
-        let Some(mut reader) =
-            BackupReader::plain(Box::new(&file)).ok().filter(|reader| can_continue(&reader.head, head))
-        else {
-            let reason =
-                "it is from another or an unknown cluster, has another prefix or consistency, or is not a plain backup";
-            let message = format!("cannot resume {}: {reason}", part_path(path).display());
-            return Err(CommandError::new(Exit::Refused, message).hint("to start a new backup, omit --resume"));
-        };
-
-        // Reading all keys makes the verifier find the last valid checksum. The read error that ends the loop is
-        // expected, because the file was cut off.
-        while let Ok(Some(_)) = reader.next_key() {}
-        let verifier = std::mem::take(&mut reader.checker);
-        drop(reader);
-
+        let verifier = verify_part(&file, path, head)?;
         let truncated = file.set_len(verifier.verified.offset).and_then(|()| file.seek(SeekFrom::End(0)));
         truncated.map_err(|error| write_error(path, &error))?;
         Ok((Self { file, path: path.to_owned(), keep_on_drop: true }, verifier))
@@ -133,6 +119,22 @@ impl PartFile {
         self.keep_on_drop = false;
         write_error(&self.path, error).hint("the incomplete file was removed; earlier backups are unchanged")
     }
+}
+
+/// Reads the part of `path` to its last valid checksum. Fails unless the backup with the header `head` can continue it.
+fn verify_part(file: &File, path: &Path, head: &BackupHeader) -> Result<BackupVerifier, CommandError> {
+    let reader = BackupReader::plain(Box::new(file)).ok();
+    let Some(mut reader) = reader.filter(|reader| can_continue(&reader.head, head)) else {
+        let reason =
+            "it is from another or an unknown cluster, has another prefix or consistency, or is not a plain backup";
+        let message = format!("cannot resume {}: {reason}", part_path(path).display());
+        return Err(CommandError::new(Exit::Refused, message).hint("to start a new backup, omit --resume"));
+    };
+
+    // Reading all keys makes the verifier find the last valid checksum. The read error that ends the loop is
+    // expected, because the file was cut off.
+    while let Ok(Some(_)) = reader.next_key() {}
+    Ok(reader.checker)
 }
 
 impl Drop for PartFile {

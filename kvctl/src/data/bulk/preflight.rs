@@ -123,13 +123,14 @@ async fn find_size_limit(client: &Client, key: &str, mut refused: usize) -> Resu
 /// Finds the entries that a node with this size limit would refuse, and the largest one that it would accept.
 async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Result<RefusedEntries, CommandError> {
     let mut refusals = RefusedEntries::default();
-    let mut read = 0;
+    let mut keys_read = 0;
     let now = clock::wall_micros();
     entries.restart()?;
     while let Some(line) = entries.next_entry()? {
-        let media = (line.content_type.as_deref(), line.content_encoding.as_deref());
-        let validated_size = put::parse(&line.value, media, line.expires_at.as_deref(), max_value_bytes, || now)
-            .map(|put| put.bytes.len());
+        let content_headers = (line.content_type.as_deref(), line.content_encoding.as_deref());
+        let validated_size =
+            put::parse(&line.value, content_headers, line.expires_at.as_deref(), max_value_bytes, || now)
+                .map(|put| put.bytes.len());
         match validated_size {
             // An expired entry is never sent, so it cannot be refused.
             _ if has_expired(&line) => {}
@@ -147,8 +148,8 @@ async fn validate(entries: &mut dyn EntrySource, max_value_bytes: usize) -> Resu
             }
         }
 
-        read += 1;
-        if read % YIELD_EVERY == 0 {
+        keys_read += 1;
+        if keys_read % YIELD_EVERY == 0 {
             tokio::task::yield_now().await;
         }
     }

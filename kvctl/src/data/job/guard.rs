@@ -99,14 +99,7 @@ async fn run_job(
     let session = getsid(None)?.as_raw();
     let lease = spec.lease;
 
-    let mut command = Command::new(&spec.program);
-    command.args(&spec.arguments).envs(spec.environment.iter().cloned()).env_remove(messages::PIPES_VARIABLE);
-    if let Some(input) = &spec.input {
-        command.stdin(pipe_from(STANDARD.decode(input).map_err(io::Error::other)?)?);
-    }
-    if let Some(group) = spec.group {
-        command.process_group(group);
-    }
+    let mut command = build_command(spec)?;
 
     // The command must not start if its lock is already about to expire.
     if lease.is_some_and(LeaseDeadlines::must_terminate) {
@@ -116,7 +109,7 @@ async fn run_job(
         Some(watchdog) => watchdog.spawn(&mut command),
         None => command.spawn(),
     };
-    let command = match spawned {
+    let child = match spawned {
         Ok(child) => child,
         Err(error) => {
             // These are a shell's exit codes for a command that is missing, and one that cannot be executed.
@@ -128,9 +121,30 @@ async fn run_job(
     // The guard leaves kvctl's session only now, so that the command has inherited it.
     setsid()?;
     let linger = spec.linger;
-    let mut job =
-        GuardedJob { command, child_exits, group, session, lease, linger, exit_code: None, is_interrupted: false };
+    let mut job = GuardedJob {
+        command: child,
+        child_exits,
+        group,
+        session,
+        lease,
+        linger,
+        exit_code: None,
+        is_interrupted: false,
+    };
     Ok(job.supervise(requests, reports).await)
+}
+
+/// Prepares the job's command, without the variable that names the guard's pipes. `spec.input` is in base64.
+fn build_command(spec: &JobSpec) -> io::Result<Command> {
+    let mut command = Command::new(&spec.program);
+    command.args(&spec.arguments).envs(spec.environment.iter().cloned()).env_remove(messages::PIPES_VARIABLE);
+    if let Some(input) = &spec.input {
+        command.stdin(pipe_from(STANDARD.decode(input).map_err(io::Error::other)?)?);
+    }
+    if let Some(group) = spec.group {
+        command.process_group(group);
+    }
+    Ok(command)
 }
 
 /// Returns the exit code as a shell reports it.
@@ -170,6 +184,15 @@ struct LeftoverWait {
 impl LeftoverWait {
     fn new(began: Instant) -> Self {
         Self { began, next_check: began, is_announced: false, terminated_at: None, has_sent_sigkill: false }
+    }
+
+    /// Reports which processes the lock is held for, once the wait has lasted [`LEFTOVER_NOTE_DELAY`].
+    fn announce_once(&mut self, waited: Duration, awaited: &[ProcessInfo], reports: &File) {
+        if waited >= LEFTOVER_NOTE_DELAY && !self.is_announced {
+            self.is_announced = true;
+            let text = format!("the command has exited; holding the lock for {}", processes::describe(awaited));
+            report(reports, &GuardReport::Note(text));
+        }
     }
 
     /// Sends SIGTERM, and SIGKILL in a later call once [`LEFTOVER_GRACE`] has passed.
@@ -317,14 +340,10 @@ impl GuardedJob {
         }
         wait.next_check = now + LEFTOVER_POLL_INTERVAL;
 
-        // Daemons may outlive the lock, unless the command was interrupted.
-        let is_awaited = |process: &ProcessInfo| self.is_interrupted || !self.is_daemon(process);
-        let (awaited, daemons): (Vec<_>, Vec<_>) = self.list_processes().into_iter().partition(is_awaited);
+        let (awaited, daemons): (Vec<_>, Vec<_>) =
+            self.list_processes().into_iter().partition(|process| self.is_awaited(process));
         if awaited.is_empty() {
-            // A listing can miss a process whose parent exits meanwhile, so a second listing must confirm the first.
-            // An empty listing has missed one too, because the guard still has a child.
-            let has_only_daemons = !daemons.is_empty() && !self.list_processes().iter().any(is_awaited);
-            if !has_only_daemons {
+            if self.has_missed_process(&daemons) {
                 return true;
             }
             let text = format!("the command's daemons continue without the lock: {}", processes::describe(&daemons));
@@ -333,11 +352,7 @@ impl GuardedJob {
         }
 
         let waited = now.saturating_duration_since(wait.began);
-        if waited >= LEFTOVER_NOTE_DELAY && !wait.is_announced {
-            wait.is_announced = true;
-            let text = format!("the command has exited; holding the lock for {}", processes::describe(&awaited));
-            report(reports, &GuardReport::Note(text));
-        }
+        wait.announce_once(waited, &awaited, reports);
         let give_up_after = self.linger.saturating_add(LEFTOVER_GRACE + KILL_TIMEOUT);
         if waited >= give_up_after && wait.has_sent_sigkill {
             let text = format!("cannot stop {}, which continues without the lock", processes::describe(&awaited));
@@ -345,10 +360,7 @@ impl GuardedJob {
             return false;
         }
 
-        let inspected: Vec<_> = awaited.iter().map(Leftover::inspect).collect();
-        let daemon_pipes: Vec<_> = daemons.iter().flat_map(ProcessInfo::written_pipes).collect();
-        let time = LeftoverTime { waited, linger: self.linger, is_interrupted: self.is_interrupted };
-        match leftovers::decide(&inspected, &daemon_pipes, time) {
+        match self.decide_on_leftovers(&awaited, &daemons, waited) {
             LeftoverAction::Stop(overdue) => {
                 wait.stop_overdue(&overdue, now, reports);
                 true
@@ -361,6 +373,29 @@ impl GuardedJob {
                 false
             }
         }
+    }
+
+    /// Whether the lock is held for this process. Daemons may outlive the lock, unless the command was interrupted.
+    fn is_awaited(&self, process: &ProcessInfo) -> bool {
+        self.is_interrupted || !self.is_daemon(process)
+    }
+
+    /// Whether a listing that showed only `daemons` was incomplete, as happens if a parent exits during the listing.
+    fn has_missed_process(&self, daemons: &[ProcessInfo]) -> bool {
+        // The guard still has a child, so an empty listing cannot be complete.
+        daemons.is_empty() || self.list_processes().iter().any(|process| self.is_awaited(process))
+    }
+
+    fn decide_on_leftovers(
+        &self,
+        awaited: &[ProcessInfo],
+        daemons: &[ProcessInfo],
+        waited: Duration,
+    ) -> LeftoverAction {
+        let inspected: Vec<_> = awaited.iter().map(Leftover::inspect).collect();
+        let daemon_pipes: Vec<_> = daemons.iter().flat_map(ProcessInfo::written_pipes).collect();
+        let time = LeftoverTime { waited, linger: self.linger, is_interrupted: self.is_interrupted };
+        leftovers::decide(&inspected, &daemon_pipes, time)
     }
 
     /// Sends SIGTERM to every process, and SIGKILL after `grace` or at the lease's deadline, whichever comes first.

@@ -54,14 +54,7 @@ impl JobHandle {
         }
 
         processes::set_subreaper(true)?;
-        // This path works even if the binary was replaced while kvctl was running.
-        let program = if platform::IS_LINUX { "/proc/self/exe".into() } else { std::env::current_exe()? };
-        // With another name, the guard survives when every kvctl is killed by name.
-        let guard = Command::new(program)
-            .arg0("kv-guard")
-            .arg("__guard")
-            .env(messages::PIPES_VARIABLE, pipes.join(" "))
-            .spawn()?;
+        let guard = spawn_guard_process(&pipes)?;
         Ok(Self { guard, requests: Some(requests), reports, watchdog })
     }
 
@@ -159,6 +152,14 @@ impl JobHandle {
             clock::sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// Runs this binary again as the guard. `pipes` are the numbers of the descriptors that it inherits.
+fn spawn_guard_process(pipes: &[String]) -> io::Result<Child> {
+    // This path works even if the binary was replaced while kvctl was running.
+    let program = if platform::IS_LINUX { "/proc/self/exe".into() } else { std::env::current_exe()? };
+    // With another name, the guard survives when every kvctl is killed by name.
+    Command::new(program).arg0("kv-guard").arg("__guard").env(messages::PIPES_VARIABLE, pipes.join(" ")).spawn()
 }
 
 impl Drop for JobHandle {

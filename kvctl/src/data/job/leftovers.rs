@@ -53,14 +53,7 @@ pub(super) fn decide(awaited: &[Leftover], daemon_pipes: &[PipeId], time: Leftov
         return LeftoverAction::Stop(Vec::new());
     }
 
-    // Possible readers of a pipe, and their descendants, may still be finishing the command's output.
-    let mut spared = HashSet::new();
-    for Leftover { process, input, .. } in awaited {
-        let may_read_pipe = matches!(input, StandardInput::Pipe(_) | StandardInput::Unknown);
-        if may_read_pipe || spared.contains(&process.parent) {
-            spared.insert(process.pid);
-        }
-    }
+    let spared = pipe_readers_and_descendants(awaited);
     let are_all_spared = spared.len() == awaited.len();
     if are_all_spared && only_daemons_feed(awaited, daemon_pipes) {
         return LeftoverAction::LeaveToDaemons;
@@ -68,6 +61,19 @@ pub(super) fn decide(awaited: &[Leftover], daemon_pipes: &[PipeId], time: Leftov
 
     let overdue = awaited.iter().filter(|leftover| is_time_up || !spared.contains(&leftover.process.pid));
     LeftoverAction::Stop(overdue.map(|leftover| leftover.process.clone()).collect())
+}
+
+/// Returns the ids of the processes that may still be finishing the command's output, and so are spared until the time
+/// is up. `awaited` must list parents first.
+fn pipe_readers_and_descendants(awaited: &[Leftover]) -> HashSet<i32> {
+    let mut spared = HashSet::new();
+    for Leftover { process, input, .. } in awaited {
+        let may_read_pipe = matches!(input, StandardInput::Pipe(_) | StandardInput::Unknown);
+        if may_read_pipe || spared.contains(&process.parent) {
+            spared.insert(process.pid);
+        }
+    }
+    spared
 }
 
 /// Whether a daemon writes to one of the readers, and none of them has reached the end of its input.

@@ -42,7 +42,7 @@ pub(crate) async fn delete_key(
             let changed = client.compare_and_set(key, &precondition, no_value, &options).await?;
             return Ok((changed, false));
         }
-        // A read that fails says nothing about the key.
+        // If the read fails, the key may exist, so it is deleted and not reported as missing.
         DeleteMode::Checked => matches!(client.get(key, options).await, Ok(None)),
         DeleteMode::Blind => false,
     };
@@ -95,14 +95,26 @@ pub(crate) async fn delete_prefix(
     }
 
     if let Some(path) = undo_file {
-        let saved = write_undo_file(session, &client, query, &path).await.map_err(undo::add_not_saved_hint)?;
-        let deleted = delete_saved(session, BatchSender::new(client.deleting_prefix(prefix)), saved, count).await;
-        // Deleted keys can be restored without `--overwrite`.
-        let restore_flags = "";
-        return undo::add_restore_advice(session, &path, restore_flags, deleted).map(PrefixDeleteOutcome::Done);
+        return delete_with_undo_file(session, &client, query, count, &path).await.map(PrefixDeleteOutcome::Done);
     }
 
     delete_listed(session, client, query, count).await.map(PrefixDeleteOutcome::Done)
+}
+
+/// Saves the values that `query` lists to `path`, and deletes them. `count` is the total for the progress display.
+async fn delete_with_undo_file(
+    session: &Session,
+    client: &Client,
+    query: ListQuery,
+    count: u64,
+    path: &Path,
+) -> Result<WriteCounts, CommandError> {
+    let prefix = query.prefix.clone();
+    let saved = write_undo_file(session, client, query, path).await.map_err(undo::add_not_saved_hint)?;
+    let deleted = delete_saved(session, BatchSender::new(client.deleting_prefix(&prefix)), saved, count).await;
+    // Deleted keys can be restored without `--overwrite`.
+    let restore_flags = "";
+    undo::add_restore_advice(session, path, restore_flags, deleted)
 }
 
 /// Deletes every key that `query` lists, whatever its version. `count` is the total for the progress display.

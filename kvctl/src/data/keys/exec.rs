@@ -95,10 +95,10 @@ async fn update_file(
 /// Runs the command and returns whether it succeeded. A command that fails is reported, and the watch continues.
 async fn run_script(session: &Session, script: &OsStr, change: KeyChange) -> Result<bool, CommandError> {
     let failed = |error: &dyn std::error::Error| CommandError::failed("cannot run the command").because(error);
-    let name = if change.value.is_some() { "put" } else { "delete" };
+    let event_name = if change.value.is_some() { "put" } else { "delete" };
     let key = key_text::decode(change.key.as_bytes()).map_err(|error| failed(&error))?;
     let environment = [
-        ("KVCTL_EVENT", name.into()),
+        ("KVCTL_EVENT", event_name.into()),
         ("KVCTL_ETAG", change.etag.into()),
         // A variable cannot hold a zero byte.
         ("KVCTL_KEY", if key.contains(&0) { OsString::new() } else { OsString::from_vec(key.into_owned()) }),
@@ -116,10 +116,16 @@ async fn run_script(session: &Session, script: &OsStr, change: KeyChange) -> Res
         group: None,
     });
 
-    match job.wait(&session.ui).await {
+    let outcome = job.wait(&session.ui).await;
+    report_outcome(session, outcome, event_name, &change.key)
+}
+
+/// Returns whether the command succeeded, and warns if not. A command that did not run to its end is an error.
+fn report_outcome(session: &Session, outcome: JobOutcome, event_name: &str, key: &str) -> Result<bool, CommandError> {
+    match outcome {
         JobOutcome::Exited(0) => Ok(true),
         JobOutcome::Exited(code) => {
-            session.ui.warn(format!("the command failed for {name} {} (exit status: {code})", change.key));
+            session.ui.warn(format!("the command failed for {event_name} {key} (exit status: {code})"));
             Ok(false)
         }
         JobOutcome::NotStarted { reason, .. } => Err(CommandError::failed(format!("cannot run /bin/sh: {reason}"))),

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 /// The longest chain of symbolic links that is followed, as in Linux.
 const MAX_LINKS: usize = 40;
 
+/// Creates or replaces a regular file, or writes directly into a pipe or a device.
 pub(crate) fn write(path: &Path, value: &[u8]) -> io::Result<()> {
     match metadata_if_exists(path)? {
         Some(metadata) if !metadata.is_file() => OpenOptions::new().write(true).open(path)?.write_all(value),
@@ -23,6 +24,7 @@ pub(crate) fn write(path: &Path, value: &[u8]) -> io::Result<()> {
     }
 }
 
+/// Replaces a regular file, atomically if possible. `metadata` is that of the old file, or `None` if there is none.
 fn replace(path: &Path, metadata: Option<&Metadata>, value: &[u8]) -> io::Result<()> {
     let in_place = || {
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).open(path)?;
@@ -90,7 +92,8 @@ struct TemporaryFile {
 }
 
 impl TemporaryFile {
-    /// Creates an empty file with the owner, group, ACL and mode of the one that it will replace.
+    /// Creates an empty file with the owner, group, ACL and mode of `target`, which it will replace.
+    /// `metadata` is that of `target`, or `None` if it does not exist yet.
     fn beside(target: &Path, metadata: Option<&Metadata>) -> io::Result<Self> {
         let path = hidden_sibling(target, &format!("{:08x}.part", rand::random::<u32>()));
         // A replacement is private until it has the permissions of the old file. A new file follows the umask.

@@ -19,15 +19,17 @@ pub(crate) async fn report_changes(session: &Session, client: &Client) -> Infall
     loop {
         clock::sleep(POLL_INTERVAL).await;
         let Ok(view) = client.cluster().await else { continue };
-        let lost = view.partition_status.unavailable;
-        let all = view.partitions;
-        match (was_lost, lost > 0) {
+        let unavailable = view.partition_status.unavailable;
+        let total = view.partitions;
+        match (was_lost, unavailable > 0) {
             (false, true) => {
-                session.ui.warn(format!("{lost} of {all} partitions have no quorum; their keys cannot be read"));
+                session
+                    .ui
+                    .warn(format!("{unavailable} of {total} partitions have no quorum; their keys cannot be read"));
             }
             (true, false) => session.ui.note("every partition has a quorum again"),
             _ => {}
         }
-        was_lost = lost > 0;
+        was_lost = unavailable > 0;
     }
 }

@@ -30,11 +30,12 @@ pub(super) async fn acquire(
     let holder = holder.as_bytes();
     let started = clock::monotonic_now();
     let name = key_text::encode(key);
-    let not_acquired_error =
-        |exit, state| CommandError::new(exit, format!("the lock {name} {state}")).hint("the command was not run");
 
     if wait == Some(Duration::ZERO) {
-        return client.try_lock(key, holder, ttl).await?.ok_or_else(|| not_acquired_error(Exit::Refused, "is held"));
+        return client
+            .try_lock(key, holder, ttl)
+            .await?
+            .ok_or_else(|| not_acquired_error(Exit::Refused, &name, "is held"));
     }
 
     // kvctl makes one attempt before it joins the queue, so that an unreachable cluster is an error and not a wait.
@@ -51,13 +52,21 @@ pub(super) async fn acquire(
         return Ok(lock?);
     }
 
-    // The wait has timed out, but the lock may be free if a waiter ahead in the queue has died. The last attempt
-    // therefore skips the queue.
+    try_after_timeout(client, key, holder, ttl).await
+}
+
+/// Makes a last attempt that skips the queue, because the lock may be free if a waiter ahead in the queue has died.
+async fn try_after_timeout(client: &Client, key: &[u8], holder: &[u8], ttl: Duration) -> Result<Lock, CommandError> {
+    let name = key_text::encode(key);
     match clock::until(clock::monotonic_now() + MIN_ATTEMPT_TIME, client.try_lock(key, holder, ttl)).await {
         Some(Ok(Some(lock))) => Ok(lock),
-        Some(Ok(None)) => Err(not_acquired_error(Exit::TimedOut, "is held")),
-        _ => Err(not_acquired_error(Exit::TimedOut, "was not acquired in time, and the last attempt failed")),
+        Some(Ok(None)) => Err(not_acquired_error(Exit::TimedOut, &name, "is held")),
+        _ => Err(not_acquired_error(Exit::TimedOut, &name, "was not acquired in time, and the last attempt failed")),
     }
+}
+
+fn not_acquired_error(exit: Exit, name: &str, state: &str) -> CommandError {
+    CommandError::new(exit, format!("the lock {name} {state}")).hint("the command was not run")
 }
 
 /// Leaves the queue, and frees a lock that an interrupted attempt may have taken.

@@ -54,14 +54,18 @@ async fn run_with(session: &Session, client: &kvclient::Client, job: &LockedComm
         return result;
     }
     // A lost lock has nothing to release, and its cluster may be unreachable.
-    if lock.remaining().is_zero() {
-        return result;
+    let is_lost = lock.remaining().is_zero();
+    if !is_lost {
+        release(session, lock).await;
     }
+    result
+}
 
+/// Releases the lock, and warns if that does not succeed before its lease expires.
+async fn release(session: &Session, lock: kvclient::Lock) {
     let lease_end = clock::monotonic_now() + lock.remaining();
     let is_released = matches!(clock::until(lease_end, lock.release()).await, Some(Ok(_)));
     if !is_released {
         session.ui.warn("could not release the lock; it is free when its lease expires");
     }
-    result
 }
