@@ -48,19 +48,20 @@ pub(crate) struct LogLine {
     pub(crate) text: String,
 }
 
-/// Returns the nodes that `--node` selects, and fails if one is unknown.
+/// Returns the nodes that `--node` selects, or all without that flag. Fails if it names an unknown node.
 pub(crate) fn selected_nodes<'a>(
     logs: &LogOptions,
     nodes: impl Iterator<Item = &'a NodeName>,
     cluster: &ClusterName,
 ) -> Result<Vec<NodeName>, CommandError> {
-    let names: Vec<NodeName> = nodes.cloned().collect();
-    if let Some(unknown) = logs.nodes.iter().find(|node| !names.iter().any(|name| name.as_str() == *node)) {
+    let known: Vec<NodeName> = nodes.cloned().collect();
+    let is_known = |requested: &str| known.iter().any(|name| name.as_str() == requested);
+    if let Some(unknown) = logs.nodes.iter().find(|requested| !is_known(requested)) {
         return Err(CommandError::usage(format!("there is no node {unknown} in cluster {cluster}")));
     }
     let is_selected =
         |name: &NodeName| logs.nodes.is_empty() || logs.nodes.iter().any(|requested| requested == name.as_str());
-    Ok(names.into_iter().filter(is_selected).collect())
+    Ok(known.into_iter().filter(is_selected).collect())
 }
 
 pub(crate) fn parse_journal(node: &str, text: &str) -> Vec<LogLine> {

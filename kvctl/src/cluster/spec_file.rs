@@ -32,6 +32,7 @@ impl SpecFile {
         let text = if is_stdin(path) { read_stdin()? } else { read_text(path)? };
         let file = Self { specification: parse(path, &text)?, path: path.to_owned(), text, is_stream };
 
+        // An empty file means the default cluster, but an empty pipe usually means that its writer failed.
         if is_stream && file.is_empty() {
             return Err(CommandError::usage(format!("{} is empty", file.name()))
                 .hint("nothing was changed; check the command that prints the specification"));

@@ -79,24 +79,26 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
 }
 
 /// Prints the certificates. One that expires soon, or whose expiry is unknown, is a finding.
-fn show(session: &Session, rows: &[CertificateExpiry]) -> Result<Exit, CommandError> {
+fn show(session: &Session, certificates: &[CertificateExpiry]) -> Result<Exit, CommandError> {
     if session.is_machine_readable() {
-        session.ui.json(&rows)?;
+        session.ui.json(&certificates)?;
     } else {
-        let cells = |row: &CertificateExpiry| {
-            let state = match (row.days_left, &row.problem) {
-                (_, Some(problem)) => problem.clone(),
-                (Some(days), None) if days < 0 => format!("expired {} days ago", -days),
-                (Some(days), None) => format!("{days} days left"),
-                (None, None) => "unknown".to_owned(),
-            };
-            [row.of.clone(), state, row.file.clone()]
-        };
-        let rows: Vec<[String; 3]> = rows.iter().map(cells).collect();
+        let rows: Vec<[String; 3]> = certificates.iter().map(table_row).collect();
         session.ui.line(draw_table(["certificate of", "holds", "file"], &rows))?;
     }
-    let needs_attention = rows.iter().any(|row| row.days_left.is_none_or(|days| days < WARN_DAYS));
+    let needs_attention =
+        certificates.iter().any(|certificate| certificate.days_left.is_none_or(|days| days < WARN_DAYS));
     Ok(if needs_attention { Exit::Findings } else { Exit::Ok })
+}
+
+fn table_row(certificate: &CertificateExpiry) -> [String; 3] {
+    let state = match (certificate.days_left, &certificate.problem) {
+        (_, Some(problem)) => problem.clone(),
+        (Some(days), None) if days < 0 => format!("expired {} days ago", -days),
+        (Some(days), None) => format!("{days} days left"),
+        (None, None) => "unknown".to_owned(),
+    };
+    [certificate.of.clone(), state, certificate.file.clone()]
 }
 
 // Names of release 0.3.0.

@@ -41,23 +41,28 @@ fn show(session: &Session, checks: &[DoctorCheck]) -> Result<Exit, CommandError>
             "{}  {total} checks: {failed} failed, {warnings} with warnings",
             session.ui.paint(tone, word)
         ))?;
-
-        let width = checks.iter().map(|check| check.check.len()).max().unwrap_or(0);
-        for check in checks {
-            let mark = match check.grade {
-                CheckGrade::Ok => "✔",
-                CheckGrade::Warning => "!",
-                CheckGrade::Fail => "✘",
-                CheckGrade::Unknown => "?",
-            };
-            session.ui.line(format!(" {mark} {:<width$}  {}", check.check, check.found.replace('\n', "\n   ")))?;
-            if let Some(fix) = &check.fix {
-                session.ui.line(format!("   {:<width$}  {fix}", ""))?;
-            }
-        }
+        print_checks(session, checks)?;
     }
 
     Ok(if failed > 0 { Exit::Findings } else { Exit::Ok })
+}
+
+/// Prints each check with what it found, and its remedy below that.
+fn print_checks(session: &Session, checks: &[DoctorCheck]) -> Result<(), CommandError> {
+    let width = checks.iter().map(|check| check.check.len()).max().unwrap_or(0);
+    for check in checks {
+        let mark = match check.grade {
+            CheckGrade::Ok => "✔",
+            CheckGrade::Warning => "!",
+            CheckGrade::Fail => "✘",
+            CheckGrade::Unknown => "?",
+        };
+        session.ui.line(format!(" {mark} {:<width$}  {}", check.check, check.found.replace('\n', "\n   ")))?;
+        if let Some(fix) = &check.fix {
+            session.ui.line(format!("   {:<width$}  {fix}", ""))?;
+        }
+    }
+    Ok(())
 }
 
 // Names of release 0.3.0.

@@ -117,6 +117,7 @@ struct DrillJson<'a> {
     pause: Option<&'a PauseReport>,
 }
 
+/// Prints the verdict, the request statistics and the recovery time. `clients` is the number of connections used.
 fn show(session: &Session, report: &DrillResult, clients: usize) -> Result<(), CommandError> {
     let DrillResult { what: fault, nodes, done: fault_method, phases, moments: timeline, verdict, reasons, pause } =
         report;
@@ -142,11 +143,9 @@ fn show(session: &Session, report: &DrillResult, clients: usize) -> Result<(), C
     };
     session.ui.line(format!("{}  {fault}: {why}", session.ui.paint(tone, verdict.word())))?;
 
-    let rows = [("before", &phases.before), ("during", &phases.during), ("after", &phases.after)].map(phase_row);
-    let headings = ["", "requests", "failed at affected nodes", "failed elsewhere", "p99 ms", "longest stall ms"];
     let table = match pause {
         Some(pause_report) => pause_table(pause_report),
-        None => draw_table(headings, &rows),
+        None => phases_table(phases),
     };
     session.ui.line(table)?;
 
@@ -155,6 +154,13 @@ fn show(session: &Session, report: &DrillResult, clients: usize) -> Result<(), C
     session.ui.line(format!("{fault_method}; {in_sync}"))
 }
 
+fn phases_table(phases: &DrillPhases) -> String {
+    let rows = [("before", &phases.before), ("during", &phases.during), ("after", &phases.after)].map(phase_row);
+    let headings = ["", "requests", "failed at affected nodes", "failed elsewhere", "p99 ms", "longest stall ms"];
+    draw_table(headings, &rows)
+}
+
+/// Renders how each kind of request fared while a node was paused, and how many of the test counters stayed exact.
 fn pause_table(PauseReport { bound_millis, kinds, counters }: &PauseReport) -> String {
     let rows = kinds.each_ref().map(|summary| {
         let failed = summary.failed.values().sum::<usize>();

@@ -49,11 +49,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     let began = clock::monotonic_now();
     let mut target = target::resolve(session, request)?;
     partitions::warn_for_topology(session, &target.desired);
-    certificates::check_api_certificate(&target.desired)?;
-    if let Some(api) = &target.desired.draft().api_certificate {
-        // The nodes read this file in place, and refuse to start if others can read it.
-        check_private(Path::new(&api.key_file), 0o600)?;
-    }
+    check_api_certificate_and_key(&target)?;
     if up.dry_run {
         return plan::preview(session, &target).await;
     }
@@ -82,10 +78,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     let binary = find_binary(session, &target, request, up)?;
     refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, request, up)?;
 
-    let restarts =
-        process_plan.steps.iter().filter(|step| matches!(step.action, ProcessAction::Restart { .. })).count();
-    let default_timeout = DEFAULT_TIMEOUT + TIMEOUT_PER_RESTART * u32::try_from(restarts).unwrap_or(u32::MAX);
-    let deadline = UpDeadline::new(began, up.timeout, default_timeout);
+    let deadline = UpDeadline::new(began, up.timeout, default_timeout(&process_plan));
     let run = LocalUpRun { session, target: &target, progress: session.ui.progress(), deadline };
     run.apply(&process_plan, &binary, up.kvnode.as_ref(), &lock).await?;
 
@@ -94,6 +87,21 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
     let changed = true;
     report::print_up_report(session, &target, changed, began)
+}
+
+fn check_api_certificate_and_key(target: &LocalTarget) -> Result<(), CommandError> {
+    certificates::check_api_certificate(&target.desired)?;
+    if let Some(api) = &target.desired.draft().api_certificate {
+        // The nodes read this file in place, and refuse to start if others can read it.
+        check_private(Path::new(&api.key_file), 0o600)?;
+    }
+    Ok(())
+}
+
+fn default_timeout(process_plan: &ProcessPlan) -> Duration {
+    let restarts =
+        process_plan.steps.iter().filter(|step| matches!(step.action, ProcessAction::Restart { .. })).count();
+    DEFAULT_TIMEOUT + TIMEOUT_PER_RESTART * u32::try_from(restarts).unwrap_or(u32::MAX)
 }
 
 /// Saves a different storage engine or certificate lifetime. Neither affects a running node.
@@ -198,16 +206,55 @@ impl LocalUpRun<'_> {
         &self,
         process_plan: &ProcessPlan,
         binary: &Path,
-        given_binary: Option<&PathBuf>,
+        kvnode_flag: Option<&PathBuf>,
         _lock: &ClusterLock,
     ) -> Result<(), CommandError> {
-        let LocalTarget { dir, topology, saved, .. } = self.target;
-        let previous_state = saved.as_ref();
+        let LocalTarget { dir, topology, .. } = self.target;
+        // Only a binary that the user named with `--kvnode` is remembered for later runs.
+        let binary_to_remember = kvnode_flag.is_some().then_some(binary);
+        let mut saved = self.save_layout_and_secrets(binary_to_remember)?;
+
+        let mut clients = NodeClients::new(dir, topology)?;
+        let settings = LaunchSettings { binary, saved: &saved };
+        let mut started = self.start_and_restart(process_plan, &settings, &mut clients).await?;
+
+        if !saved.formed {
+            return self.bring_into_service(&mut saved, &clients, &mut started).await;
+        }
+        self.resize_ring(&mut saved, &clients, &mut started).await
+    }
+
+    /// Applies all steps of the plan, and returns the processes that were started.
+    async fn start_and_restart(
+        &self,
+        process_plan: &ProcessPlan,
+        settings: &LaunchSettings<'_>,
+        clients: &mut NodeClients,
+    ) -> Result<Vec<StartedNode>, CommandError> {
+        let steps: Vec<_> = process_plan.steps.iter().map(|step| (&step.action, self.node_of(step))).collect();
+        // Prepare all nodes before starting any, so that a bad directory does not leave half a cluster running.
+        for (_, node) in steps.iter().filter(|(action, _)| starts_process(action)) {
+            launch::prepare_node_files(node, &self.target.dir)?;
+        }
+
+        // The other nodes start first, because a serving node restarts only while all others serve.
+        let (restarts, others): (Vec<_>, Vec<_>) =
+            steps.into_iter().partition(|(action, _)| matches!(action, ProcessAction::Restart { .. }));
+        let starts = others.into_iter().map(|(action, node)| self.apply_step(action, node, settings, clients));
+        let mut started: Vec<StartedNode> = try_join_all(starts).await?.into_iter().flatten().collect();
+        let nodes_to_restart = restarts.into_iter().map(|(_, node)| node).collect();
+        self.restart(nodes_to_restart, settings, clients, &mut started).await?;
+        Ok(started)
+    }
+
+    /// Saves the current and the desired layout, creates missing secrets, and returns the saved state.
+    fn save_layout_and_secrets(&self, binary_to_remember: Option<&Path>) -> Result<LocalClusterState, CommandError> {
+        let LocalTarget { dir, topology, .. } = self.target;
+        let previous_state = self.target.saved.as_ref();
         let mut saved =
             previous_state.cloned().unwrap_or_else(|| LocalClusterState::new(topology.draft().clone(), None));
         saved.reshape(topology.draft(), self.target.desired.draft());
-        // Only a binary that the user named with `--kvnode` is remembered for later runs.
-        if given_binary.is_some() {
+        if let Some(binary) = binary_to_remember {
             saved.set_program(binary.to_owned());
         }
 
@@ -217,27 +264,7 @@ impl LocalUpRun<'_> {
         if previous_state.is_none() {
             self.progress.task("certificates, keys, tokens").done(&dir.root().display().to_string());
         }
-
-        let mut clients = NodeClients::new(dir, topology)?;
-        let steps: Vec<_> = process_plan.steps.iter().map(|step| (&step.action, self.node_of(step))).collect();
-        // Prepare all nodes before starting any, so that a bad directory does not leave half a cluster running.
-        for (_, node) in steps.iter().filter(|(action, _)| starts_process(action)) {
-            launch::prepare_node_files(node, dir)?;
-        }
-
-        // The other nodes start first, because a serving node restarts only while all others serve.
-        let settings = LaunchSettings { binary, saved: &saved };
-        let (restarts, others): (Vec<_>, Vec<_>) =
-            steps.into_iter().partition(|(action, _)| matches!(action, ProcessAction::Restart { .. }));
-        let starts = others.into_iter().map(|(action, node)| self.apply_step(action, node, &settings, &clients));
-        let mut started: Vec<StartedNode> = try_join_all(starts).await?.into_iter().flatten().collect();
-        let nodes_to_restart = restarts.into_iter().map(|(_, node)| node).collect();
-        self.restart(nodes_to_restart, &settings, &mut clients, &mut started).await?;
-
-        if !saved.formed {
-            return self.bring_into_service(&mut saved, &clients, &mut started).await;
-        }
-        self.resize_ring(&mut saved, &clients, &mut started).await
+        Ok(saved)
     }
 
     /// Changes a formed ring to the desired nodes and removes the others. All nodes must already respond.
@@ -317,13 +344,7 @@ impl LocalUpRun<'_> {
         let mut resumed_process = None;
         match action {
             ProcessAction::Keep | ProcessAction::Restart { .. } => return Ok(None),
-            // Resume a node that a drill left paused, or it would never respond. SIGCONT is harmless otherwise.
-            ProcessAction::Await => {
-                if let Some(record) = ProcessRecord::load(&dir.process_file(&node.name))? {
-                    record.signal(Signal::SIGCONT).ok();
-                    resumed_process = Some(record);
-                }
-            }
+            ProcessAction::Await => resumed_process = self.resume_process(node)?,
             ProcessAction::Adopt { pid } => {
                 if let Some(record) = ProcessRecord::of_running(*pid) {
                     record.save(&dir.process_file(&node.name))?;
@@ -335,24 +356,30 @@ impl LocalUpRun<'_> {
         let task = self.task(node);
         let begun = clock::monotonic_now();
         let mut started = Vec::new();
+        let mut needs_start = starts_process(action);
         if let Some(record) = &resumed_process {
-            // The process may exit instead of responding, as one with a corrupt store does. It is then started again
-            // below.
+            // The process may exit instead of responding, as one with a corrupt store does.
             let responding = Box::pin(self.await_response(node, clients, &mut started, &task, begun));
             tokio::select! {
                 biased;
                 responded = responding => return responded.map(|()| None),
-                () = await_exit(record) => {}
+                () = await_exit(record) => needs_start = true,
             }
         }
 
-        // A resumed process that responded has caused a return above.
-        let resumed_process_exited = resumed_process.is_some();
-        if starts_process(action) || resumed_process_exited {
+        if needs_start {
             started.push(self.start(node, settings)?);
         }
         self.await_response(node, clients, &mut started, &task, begun).await?;
         Ok(started.pop())
+    }
+
+    /// Sends SIGCONT to the node's recorded process, if there is one, and returns its record. A node that a drill left
+    /// paused would otherwise never respond. The signal is harmless to a running process.
+    fn resume_process(&self, node: &TopologyNode) -> Result<Option<ProcessRecord>, CommandError> {
+        let Some(record) = ProcessRecord::load(&self.target.dir.process_file(&node.name))? else { return Ok(None) };
+        record.signal(Signal::SIGCONT).ok();
+        Ok(Some(record))
     }
 
     fn start(&self, node: &TopologyNode, settings: &LaunchSettings<'_>) -> Result<StartedNode, CommandError> {
@@ -363,6 +390,8 @@ impl LocalUpRun<'_> {
         Ok(StartedNode::start(start.program.as_deref().unwrap_or(settings.binary), node, dir, arguments)?)
     }
 
+    /// Waits until the node responds, and shows the result on `task`. `started` holds the processes that the caller has
+    /// started. If there are none, the node was already running, so it has no startup time to show.
     async fn await_response(
         &self,
         node: &TopologyNode,

@@ -57,7 +57,25 @@ const CHARTS: [(&str, &str, &str, &str); 12] = [
 
 /// Returns the dashboard JSON for Grafana to import.
 pub(super) fn grafana_json() -> Value {
-    let stats = STAT_PANELS.iter().enumerate().map(|(index, (title, colour, query))| {
+    let with_id_and_source = |(mut panel, id): (Value, u32)| {
+        panel["id"] = json!(id);
+        panel["datasource"] = json!({ "type": "prometheus", "uid": "${source}" });
+        panel
+    };
+    json!({
+        "uid": "kvstore",
+        "title": "kvstore",
+        "schemaVersion": 39,
+        "refresh": "30s",
+        "time": { "from": "now-1h", "to": "now" },
+        "templating": { "list": [{ "name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus" }] },
+        "panels": stat_panels().chain(chart_panels()).zip(1..).map(with_id_and_source).collect::<Vec<_>>(),
+    })
+}
+
+/// Lays out the top row: values that are green at zero, and otherwise take their warning colour.
+fn stat_panels() -> impl Iterator<Item = Value> {
+    STAT_PANELS.iter().enumerate().map(|(index, (title, colour, query))| {
         let width = GRID_COLUMNS / STAT_PANELS.len();
         let steps = json!([{ "color": "green", "value": null }, { "color": colour, "value": 1 }]);
         json!({
@@ -68,9 +86,12 @@ pub(super) fn grafana_json() -> Value {
             "fieldConfig": { "defaults": { "thresholds": { "mode": "absolute", "steps": steps } } },
             "options": { "colorMode": "background", "graphMode": "none" },
         })
-    });
+    })
+}
 
-    let charts = CHARTS.iter().enumerate().map(|(index, (title, unit, label, query))| {
+/// Lays the charts out in rows below the stat panels.
+fn chart_panels() -> impl Iterator<Item = Value> {
+    CHARTS.iter().enumerate().map(|(index, (title, unit, label, query))| {
         let width = GRID_COLUMNS / CHARTS_IN_A_ROW;
         let row = index / CHARTS_IN_A_ROW;
         let x = index % CHARTS_IN_A_ROW * width;
@@ -84,20 +105,5 @@ pub(super) fn grafana_json() -> Value {
             "targets": [{ "refId": "A", "expr": query, "legendFormat": legend_template }],
             "fieldConfig": { "defaults": { "unit": unit, "min": 0 } },
         })
-    });
-
-    let with_id_and_source = |(mut panel, id): (Value, u32)| {
-        panel["id"] = json!(id);
-        panel["datasource"] = json!({ "type": "prometheus", "uid": "${source}" });
-        panel
-    };
-    json!({
-        "uid": "kvstore",
-        "title": "kvstore",
-        "schemaVersion": 39,
-        "refresh": "30s",
-        "time": { "from": "now-1h", "to": "now" },
-        "templating": { "list": [{ "name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus" }] },
-        "panels": stats.chain(charts).zip(1..).map(with_id_and_source).collect::<Vec<_>>(),
     })
 }

@@ -48,7 +48,8 @@ impl RingChangeMonitor<'_> {
             match self.client.change_ring(request).await {
                 Ok(begun) => return Ok(begun),
                 Err(error) if clock::monotonic_now() < retry_deadline && is_retryable(self.client, &error).await => {
-                    task.waiting(&error.problem().map_or_else(|| error.to_string(), |problem| problem.detail.clone()));
+                    let reason = error.problem().map_or_else(|| error.to_string(), |problem| problem.detail.clone());
+                    task.waiting(&reason);
                 }
                 Err(error) => return Err(refusal_error_with_ring(self.client, error).await),
             }
@@ -173,7 +174,8 @@ async fn wait(task: &ProgressTask, awaited: &str) {
     clock::sleep(POLL_INTERVAL).await;
 }
 
-/// Describes the progress of a ring change.
+/// Describes the progress of a ring change. The total number of moves is known only from `begun`, the response to
+/// the request that started the change.
 fn describe_progress(ring: &RingDocument, begun: Option<&RingChangeResponse>) -> String {
     let change = ring.change.as_ref();
     if let Some(nodes) = change.map(|change| &change.rebuilding).filter(|nodes| !nodes.is_empty()) {
@@ -239,8 +241,10 @@ pub(crate) async fn refusal_error_with_ring(client: &Client, error: kvclient::Er
     let ring = if is_conflict { client.ring().await.ok() } else { None };
     let Some(ring) = ring else { return refusal_error(error) };
 
-    let held: Vec<String> = ring.nodes.iter().map(|node| format!("{} {}", node.name, node.partitions)).collect();
-    let refusal = refusal_error(error).hint(format!("partitions in epoch {}: {}", ring.epoch, held.join(", ")));
+    let partition_counts: Vec<String> =
+        ring.nodes.iter().map(|node| format!("{} {}", node.name, node.partitions)).collect();
+    let refusal =
+        refusal_error(error).hint(format!("partitions in epoch {}: {}", ring.epoch, partition_counts.join(", ")));
     ring.change.iter().flat_map(render::change_lines).fold(refusal, CommandError::hint)
 }
 

@@ -62,7 +62,7 @@ pub(crate) async fn run(
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
 
     // GC needs every node to store the writes that it missed, so a node with a full disk reclaims space first.
-    let reclaimed_before_gc =
+    let mut reclaimed =
         if should_reclaim { reclaim_full_nodes(session, &clients, deadline).await? } else { vec![None; clients.len()] };
 
     // One request starts GC in the whole cluster.
@@ -70,34 +70,42 @@ pub(crate) async fn run(
     let statuses_after =
         await_gc(&clients, up_to_micros, deadline, &session.ui.progress().task("tombstone GC")).await?;
 
-    let mut nodes = Vec::new();
-    let mut failures = Vec::new();
-    for (index, node) in clients.iter().enumerate() {
-        let mut reclaimed = reclaimed_before_gc[index];
-        if should_reclaim {
-            match reclaim::run(session, &clients, node, deadline).await? {
-                Ok(after_gc) => {
-                    // A node that reclaimed twice is reported with its size before the first time.
-                    let first_reclaim = reclaimed.unwrap_or(after_gc);
-                    reclaimed =
-                        Some(ReclaimedSpace { bytes_before: first_reclaim.bytes_before, bytes: after_gc.bytes });
-                }
-                Err(reason) if reclaimed.is_none() => failures.push(reason),
-                // This failure is not reported, because the node has already reclaimed space before GC.
-                Err(_) => {}
-            }
-        }
-        let tombstones_before = statuses_before[index].tombstones;
-        let tombstones = statuses_after[index].tombstones;
-        let (name, _) = node;
-        nodes.push(NodeCompaction { name: name.clone(), tombstones_before, tombstones, store: reclaimed });
+    if should_reclaim {
+        reclaim_after_gc(session, &clients, deadline, &mut reclaimed).await?;
     }
 
-    if failures.is_empty() {
-        Ok(nodes)
-    } else {
-        Err(CommandError::failed(failures.join("; ")).hint(reclaim::RESUME_HINT))
+    let nodes = clients.iter().enumerate().map(|(index, (name, _))| NodeCompaction {
+        name: name.clone(),
+        tombstones_before: statuses_before[index].tombstones,
+        tombstones: statuses_after[index].tombstones,
+        store: reclaimed[index],
+    });
+    Ok(nodes.collect())
+}
+
+/// Reclaims space on every node, and updates `reclaimed`, which holds what each of `clients` reclaimed before GC.
+/// Failed rewrites are reported together, after all nodes were tried.
+async fn reclaim_after_gc(
+    session: &Session,
+    clients: &[(String, Client)],
+    deadline: Option<Instant>,
+    reclaimed: &mut [Option<ReclaimedSpace>],
+) -> Result<(), CommandError> {
+    let mut failures = Vec::new();
+    for (node, space) in clients.iter().zip(reclaimed) {
+        match reclaim::run(session, clients, node, deadline).await? {
+            Ok(after_gc) => {
+                // A node that reclaimed twice is reported with its size before the first time.
+                let first_reclaim = space.unwrap_or(after_gc);
+                *space = Some(ReclaimedSpace { bytes_before: first_reclaim.bytes_before, bytes: after_gc.bytes });
+            }
+            Err(reason) if space.is_none() => failures.push(reason),
+            // This failure is not reported, because the node has already reclaimed space before GC.
+            Err(_) => {}
+        }
     }
+
+    if failures.is_empty() { Ok(()) } else { Err(CommandError::failed(failures.join("; ")).hint(reclaim::RESUME_HINT)) }
 }
 
 /// Reclaims space on the nodes whose disks are full. Returns what each of `clients` has reclaimed.
@@ -144,25 +152,7 @@ async fn await_gc(
     let mut statuses = vec![None::<DeletesDocument>; clients.len()];
     let mut progressed_at = began;
     loop {
-        let reports = join_all(clients.iter().map(|(_, client)| client.cluster())).await;
-        let mut stuck_full_nodes = Vec::new();
-        for (index, report) in reports.into_iter().enumerate() {
-            let (name, _) = &clients[index];
-            // A node that does not respond may be restarting, and then drops its tombstones afterwards.
-            let Ok(node) = report.map(|report| report.this_node) else { continue };
-
-            // GC first needs every node to store the writes that it missed, so a running repair is progress too.
-            let is_repairing = node.repair.as_ref().is_some_and(|repair| repair.running);
-            if statuses[index] != node.deletes || is_repairing {
-                progressed_at = clock::monotonic_now();
-            }
-            statuses[index] = node.deletes;
-
-            let unrepaired_partitions = node.repair.as_ref().map_or(0, |repair| repair.unread);
-            if is_full(&node) && is_stuck(unrepaired_partitions, began.elapsed(), progressed_at.elapsed()) {
-                stuck_full_nodes.push(name.clone());
-            }
-        }
+        let stuck_full_nodes = poll_gc(clients, began, &mut statuses, &mut progressed_at).await;
 
         let is_unfinished =
             |status: &Option<DeletesDocument>| status.is_none_or(|status| status.forgotten_up_to_micros < up_to_micros);
@@ -171,10 +161,7 @@ async fn await_gc(
         };
 
         if !stuck_full_nodes.is_empty() {
-            let reason =
-                format!("tombstone GC cannot finish while the disk is full on {}", stuck_full_nodes.join(", "));
-            let hint = "free space, enlarge the volume or delete more keys; then run: kvctl compact --reclaim";
-            return Err(CommandError::new(Exit::Findings, reason).hint(hint));
+            return Err(full_disks_error(&stuck_full_nodes));
         }
         let (name, _) = &clients[first_unfinished];
         if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
@@ -185,6 +172,42 @@ async fn await_gc(
         task.waiting(&format!("{name} to drop its tombstones"));
         clock::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Updates each node's entry in `statuses`, and `progressed_at` if any node has made progress. Returns the nodes whose
+/// full disks hold GC up. `began` is the start of the wait.
+async fn poll_gc(
+    clients: &[(String, Client)],
+    began: Instant,
+    statuses: &mut [Option<DeletesDocument>],
+    progressed_at: &mut Instant,
+) -> Vec<String> {
+    let reports = join_all(clients.iter().map(|(_, client)| client.cluster())).await;
+    let mut stuck_full_nodes = Vec::new();
+    for (index, report) in reports.into_iter().enumerate() {
+        let (name, _) = &clients[index];
+        // A node that does not respond may be restarting, and then drops its tombstones afterwards.
+        let Ok(node) = report.map(|report| report.this_node) else { continue };
+
+        // GC first needs every node to store the writes that it missed, so a running repair is progress too.
+        let is_repairing = node.repair.as_ref().is_some_and(|repair| repair.running);
+        if statuses[index] != node.deletes || is_repairing {
+            *progressed_at = clock::monotonic_now();
+        }
+        statuses[index] = node.deletes;
+
+        let unrepaired_partitions = node.repair.as_ref().map_or(0, |repair| repair.unread);
+        if is_full(&node) && is_stuck(unrepaired_partitions, began.elapsed(), progressed_at.elapsed()) {
+            stuck_full_nodes.push(name.clone());
+        }
+    }
+    stuck_full_nodes
+}
+
+fn full_disks_error(stuck_full_nodes: &[String]) -> CommandError {
+    let reason = format!("tombstone GC cannot finish while the disk is full on {}", stuck_full_nodes.join(", "));
+    let hint = "free space, enlarge the volume or delete more keys; then run: kvctl compact --reclaim";
+    CommandError::new(Exit::Findings, reason).hint(hint)
 }
 
 /// Whether a full node holds GC up: it cannot repair some partitions, or no node makes progress.

@@ -27,6 +27,7 @@ pub(super) struct RingMembers {
 }
 
 /// Returns a client that prefers a node with a ring. A node that is new or has lost its disk responds, but has none.
+/// `what` names the operation in errors.
 pub(crate) async fn ring_client(session: &Session, timeout: Duration, what: &str) -> Result<Client, CommandError> {
     let client = session.client_of_nodes(timeout, what)?;
     if client.endpoints().len() == 1 {
@@ -39,11 +40,15 @@ pub(crate) async fn ring_client(session: &Session, timeout: Duration, what: &str
     }
 
     let endpoint_clients = session.client_of_nodes(REPORT_TIMEOUT, what)?.each_endpoint();
+    Ok(client.preferring(index_with_newest_ring(&endpoint_clients).await))
+}
+
+/// Returns the index of the client that reports the highest epoch, or 0 if none responds.
+async fn index_with_newest_ring(endpoint_clients: &[Client]) -> usize {
     let rings = join_all(endpoint_clients.iter().map(Client::ring)).await;
     let reported_rings = rings.into_iter().enumerate().filter_map(|(index, ring)| Some((index, ring.ok()?)));
     let newest = reported_rings.max_by_key(|(_, ring)| ring.epoch);
-    let endpoint_with_newest_ring = newest.map_or(0, |(index, _)| index);
-    Ok(client.preferring(endpoint_with_newest_ring))
+    newest.map_or(0, |(index, _)| index)
 }
 
 /// Returns the ring's nodes, for an operation that each must run itself. `what` names it in errors.

@@ -55,12 +55,13 @@ pub(crate) async fn request_ring_change(
     options: &RebalanceOptions,
 ) -> Result<(RingChangeResponse, RebalanceStage, String), CommandError> {
     let client = members::ring_client(session, CHANGE_TIMEOUT, "a ring change").await?;
+    // Besides giving the node its data back, `undrain` makes it accept clients again.
     if matches!(change, NodeOperation::Undrain) && !options.dry_run {
         members::stop_draining(session, &client, node).await?;
     }
 
     let mut request = RingChangeRequest { accept_risk, ..RingChangeRequest::default() };
-    let done = match change {
+    let success_message = match change {
         NodeOperation::Drain => {
             request.drain.push(node.to_owned());
             format!("{node} holds no data and stays in the ring; to put it back in service: kvctl node undrain {node}")
@@ -85,5 +86,5 @@ pub(crate) async fn request_ring_change(
     };
 
     let (response, stage) = rebalance::run(session, &client, request, options).await?;
-    Ok((response, stage, done))
+    Ok((response, stage, success_message))
 }

@@ -36,11 +36,10 @@ pub(super) async fn running_reclaims(clients: &[(String, Client)]) -> Result<Vec
 /// Whether the node is rewriting its store. Refuses a node whose release lacks this API, which it shows by a 404.
 async fn is_running(name: &str, client: &Client) -> Result<bool, CommandError> {
     match client.reclaim_progress().await {
-        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => Err(CommandError::new(
-            Exit::Refused,
-            format!("{name} runs an older release that cannot reclaim disk space"),
-        )
-        .hint("upgrade all nodes first: kvctl rolling-restart --help")),
+        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => {
+            let reason = format!("{name} runs an older release that cannot reclaim disk space");
+            Err(CommandError::new(Exit::Refused, reason).hint("upgrade all nodes first: kvctl rolling-restart --help"))
+        }
         progress => Ok(progress?.state == ReclaimState::Running),
     }
 }
@@ -72,6 +71,7 @@ pub(super) async fn run(
     Ok(Ok(ReclaimedSpace { bytes_before, bytes }))
 }
 
+/// Polls until the node's rewrite has ended, successfully or not. Failed polls are tolerated for [`MAX_SILENCE`].
 async fn await_reclaim(
     name: &str,
     client: &Client,

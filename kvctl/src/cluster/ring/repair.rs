@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use kvclient::Client;
-use kvnode_api::types::RepairDocument;
+use kvnode_api::types::{RepairDocument, ThisNode};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
@@ -89,7 +89,19 @@ async fn repair_node(
         }
         result => result?,
     };
+    await_repair(name, client, &before, requested_number, deadline, task).await
+}
 
+/// Polls a node until its repair with `requested_number` has finished. Returns `None` if the node stops responding, or
+/// has restarted since it sent the report `before`.
+async fn await_repair(
+    name: &str,
+    client: &Client,
+    before: &ThisNode,
+    requested_number: u64,
+    deadline: Option<Instant>,
+    task: &ProgressTask,
+) -> Result<Option<NodeRepair>, CommandError> {
     let mut last_response = clock::monotonic_now();
     loop {
         let Ok(cluster) = client.cluster().await else {
@@ -101,10 +113,8 @@ async fn repair_node(
         };
         last_response = clock::monotonic_now();
 
-        // A restart loses the repair request. Neither field detects it alone: old releases report no start time, and in
-        // a container the process id is always 1.
-        let has_restarted = cluster.this_node.started != before.started || cluster.this_node.pid != before.pid;
-        if has_restarted {
+        // A restart loses the repair request.
+        if has_restarted(before, &cluster.this_node) {
             return Ok(None);
         }
 
@@ -124,6 +134,12 @@ async fn repair_node(
         task.waiting(&format!("{name} has compared {} of {} partitions", progress.compared, progress.partitions));
         clock::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Compares two reports of a node. Neither field detects a restart alone: old releases report no start time, and in a
+/// container the process id is always 1.
+fn has_restarted(before: &ThisNode, now: &ThisNode) -> bool {
+    now.started != before.started || now.pid != before.pid
 }
 
 /// Whether neither kvctl nor a relaying node got a response from the node.

@@ -62,7 +62,8 @@ pub(crate) enum NodeAccess<'a> {
 }
 
 impl<'a> DesiredRing<'a> {
-    /// Builds the desired membership for nodes that are reachable at their own addresses.
+    /// Builds the desired membership for nodes that are reachable at their own addresses. `queryable` has the nodes
+    /// that can be asked for the ring, including leaving ones.
     pub(crate) fn direct(
         dir: &'a ClusterDir,
         queryable: &'a Topology,
@@ -185,15 +186,7 @@ impl ResizePlan {
         ring: &RingDocument,
         partitions: &PartitionsDocument,
     ) -> Self {
-        let leaves = |name: &str| ring.change.iter().flat_map(|change| &change.leaving).any(|leaving| leaving == name);
-        let stays = |name: &str| ring.nodes.iter().any(|node| node.name == name) && !leaves(name);
-        // A desired node that is on its way out of the ring must be added again, like a new one.
-        let add = desired.iter().filter(|(name, _)| !stays(name.as_str()));
-        let remove = ring.nodes.iter().map(|node| &node.name).filter(|name| stop.contains(name));
-        let options = ForecastOptions {
-            add: add.map(|(name, zone)| (name.to_string(), zone.to_string())).collect(),
-            remove: remove.cloned().collect(),
-        };
+        let options = Self::member_changes(desired, &stop, ring);
 
         // An aborted (`held`) rebalance is unfinished too, even if nothing is moving.
         let under_way = ring.change.as_ref().is_some_and(|change| change.held || !change.moving.is_empty());
@@ -216,6 +209,19 @@ impl ResizePlan {
             impossible,
             obstacles: Vec::new(),
             estimate: None,
+        }
+    }
+
+    /// Returns the desired nodes that must join the ring, and the nodes of `stop` that are still in it.
+    fn member_changes(desired: &[(NodeName, ZoneName)], stop: &[String], ring: &RingDocument) -> ForecastOptions {
+        let leaves = |name: &str| ring.change.iter().flat_map(|change| &change.leaving).any(|leaving| leaving == name);
+        let stays = |name: &str| ring.nodes.iter().any(|node| node.name == name) && !leaves(name);
+        // A desired node that is on its way out of the ring must be added again, like a new one.
+        let add = desired.iter().filter(|(name, _)| !stays(name.as_str()));
+        let remove = ring.nodes.iter().map(|node| &node.name).filter(|name| stop.contains(name));
+        ForecastOptions {
+            add: add.map(|(name, zone)| (name.to_string(), zone.to_string())).collect(),
+            remove: remove.cloned().collect(),
         }
     }
 
@@ -433,17 +439,7 @@ impl RingResizer<'_> {
         let deadline = clock::monotonic_now() + EPOCH_ADOPTION_TIMEOUT;
         let task = self.progress.task(format!("{leaving} is out of the ring"));
         loop {
-            let queryable = self.desired_ring.desired.iter().filter_map(|(name, _)| Some((name, clients.of(name)?)));
-            let rings = join_all(queryable.map(|(name, client)| async move { (name, client.ring().await) })).await;
-            let blocker = rings.iter().find_map(|(name, ring)| match ring {
-                Err(_) => Some(format!("{name} does not answer")),
-                Ok(ring) if ring.epoch == 0 => Some(format!("{name} has no ring")),
-                Ok(ring) if ring.nodes.iter().any(|node| node.name == leaving.as_str()) => {
-                    Some(format!("{name} still has {leaving} in its ring"))
-                }
-                Ok(_) => None,
-            });
-            let Some(reason) = blocker else { return Ok(()) };
+            let Some(reason) = self.removal_blocker(leaving, clients).await else { return Ok(()) };
             if clock::monotonic_now() >= deadline {
                 task.failed(&reason);
                 return Err(CommandError::new(Exit::Partial, format!("{leaving} was not stopped: {reason}"))
@@ -452,6 +448,20 @@ impl RingResizer<'_> {
             task.waiting(&reason);
             clock::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Asks the remaining nodes for their rings, and returns the first reason why `leaving` cannot be stopped yet.
+    async fn removal_blocker(&self, leaving: &NodeName, clients: &NodeClients) -> Option<String> {
+        let queryable = self.desired_ring.desired.iter().filter_map(|(name, _)| Some((name, clients.of(name)?)));
+        let rings = join_all(queryable.map(|(name, client)| async move { (name, client.ring().await) })).await;
+        rings.iter().find_map(|(name, ring)| match ring {
+            Err(_) => Some(format!("{name} does not answer")),
+            Ok(ring) if ring.epoch == 0 => Some(format!("{name} has no ring")),
+            Ok(ring) if ring.nodes.iter().any(|node| node.name == leaving.as_str()) => {
+                Some(format!("{name} still has {leaving} in its ring"))
+            }
+            Ok(_) => None,
+        })
     }
 }
 

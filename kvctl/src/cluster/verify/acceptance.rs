@@ -79,7 +79,27 @@ impl AcceptanceRules {
     /// Marks the findings that a waiver or the baseline accepts. `notes` gets the expired and unused entries.
     fn accept(
         &self,
-        mut report: VerifyReport,
+        report: VerifyReport,
+        subject: &VerifySubject,
+        notes: &mut Vec<String>,
+    ) -> Result<VerifyReport, CommandError> {
+        let mut report = self.apply_waivers(report, subject, notes)?;
+        if let Some(baseline) = &self.baseline {
+            let compared = baseline::compare(report, baseline);
+            if self.reports_unused() {
+                note_unused(notes, "the baseline's findings", compared.stale);
+            }
+            report = compared.report;
+        }
+
+        Ok(report)
+    }
+
+    /// Marks the findings that a waiver accepts. `notes` gets the unused waivers, or the expired ones if only a plan's
+    /// changes are checked.
+    fn apply_waivers(
+        &self,
+        report: VerifyReport,
         subject: &VerifySubject,
         notes: &mut Vec<String>,
     ) -> Result<VerifyReport, CommandError> {
@@ -88,38 +108,30 @@ impl AcceptanceRules {
         if self.only_changes {
             remove_expired_waivers(&mut waivers, &now, notes);
         }
-
-        // Most waivers and baseline entries match none of a plan's changes, so the notes on unused ones are dropped.
-        let reports_unused = !self.only_changes;
-        if !waivers.is_empty() {
-            let waived = waive::apply(report, &waivers, &now).map_err(|error| {
-                CommandError::usage(error.to_string())
-                    .hint("list all checks: kvctl explain; then correct the waivers in cluster.yaml")
-            })?;
-            let unused = waived.unused.iter().map(|waiver| match &waiver.resource {
-                Some(resource) => format!("{} for {resource}", waiver.check),
-                None => waiver.check.clone(),
-            });
-            let what = if subject.is_stack() {
-                "waivers, unless they are for other stacks"
-            } else {
-                "waivers in cluster.yaml"
-            };
-            if reports_unused {
-                note_unused(notes, what, unused.collect());
-            }
-            report = waived.report;
+        if waivers.is_empty() {
+            return Ok(report);
         }
 
-        if let Some(baseline) = &self.baseline {
-            let compared = baseline::compare(report, baseline);
-            if reports_unused {
-                note_unused(notes, "the baseline's findings", compared.stale);
-            }
-            report = compared.report;
-        }
+        let waived = waive::apply(report, &waivers, &now).map_err(|error| {
+            CommandError::usage(error.to_string())
+                .hint("list all checks: kvctl explain; then correct the waivers in cluster.yaml")
+        })?;
 
-        Ok(report)
+        let unused = waived.unused.iter().map(|waiver| match &waiver.resource {
+            Some(resource) => format!("{} for {resource}", waiver.check),
+            None => waiver.check.clone(),
+        });
+        let what =
+            if subject.is_stack() { "waivers, unless they are for other stacks" } else { "waivers in cluster.yaml" };
+        if self.reports_unused() {
+            note_unused(notes, what, unused.collect());
+        }
+        Ok(waived.report)
+    }
+
+    /// Whether unused waivers and baseline entries are noted. Most of them match none of a plan's changes.
+    fn reports_unused(&self) -> bool {
+        !self.only_changes
     }
 }
 

@@ -87,21 +87,27 @@ impl AllGroupsScope {
         };
 
         if let Some(path) = &verify.file {
-            let text = if is_stdin(path) { read_stdin()? } else { read(path, spec::MAX_BYTES)? };
-            let parsed = spec::parse_policy(&text);
-            let (policy, network) =
-                parsed.map_err(|error| CommandError::usage(format!("{} has {error}", path.display())))?;
-            scope.policy = policy;
-            for warning in spec::policy_warnings(&text) {
-                scope.warnings.push(format!("{}: {warning}", input::name(path)));
-            }
-            if let Some(network) = network {
-                scope.region.get_or_insert_with(|| network.region().to_owned());
-                scope.profile.clone_from(&network.draft().profile);
-            }
+            scope.load_policy(path)?;
         }
 
         Ok(scope)
+    }
+
+    /// Reads the policy file. If that is a whole cluster.yaml, it also supplies the profile and the default region.
+    fn load_policy(&mut self, path: &Path) -> Result<(), CommandError> {
+        let text = if is_stdin(path) { read_stdin()? } else { read(path, spec::MAX_BYTES)? };
+        let parsed = spec::parse_policy(&text);
+        let (policy, network) =
+            parsed.map_err(|error| CommandError::usage(format!("{} has {error}", path.display())))?;
+        self.policy = policy;
+        for warning in spec::policy_warnings(&text) {
+            self.warnings.push(format!("{}: {warning}", input::name(path)));
+        }
+        if let Some(network) = network {
+            self.region.get_or_insert_with(|| network.region().to_owned());
+            self.profile.clone_from(&network.draft().profile);
+        }
+        Ok(())
     }
 
     /// Reads all security groups once.
@@ -111,25 +117,24 @@ impl AllGroupsScope {
             Input::TerraformState(path) => self.read_terraform(session, path, &SnapshotSource::TerraformState).await?,
             Input::DescribedGroups(path) => read_listing(path)?,
             // Only `Live` gets here. The other inputs were refused with the options.
-            Input::Live | Input::Snapshot(_) | Input::Local | Input::Specification => {
-                let taken = now_rfc3339();
-                let read = aws::all_groups(session, self.region.as_deref(), self.profile.as_deref()).await?;
-                let (inventory, denied, scope, calls) = read;
-                let note = |query: &snapshot::UnseenQuery| {
-                    format!("{} was denied, so the results are incomplete: {}", query.action, query.reason)
-                };
-                GroupsObservation { inventory, scope, taken, calls, notes: denied.iter().map(note).collect() }
-            }
+            Input::Live | Input::Snapshot(_) | Input::Local | Input::Specification => self.read_live(session).await?,
         };
         observation.notes.extend(unseen_group_notes(&observation.inventory, &self.policy.denied, self.only_changes));
 
-        // The scope names the report's subject. So far it holds at most the account, and now gets the group count.
-        let count = observation.inventory.groups.iter().filter(|group| !group.is_unidentified).count();
-        let unidentified_suffix =
-            if count < observation.inventory.groups.len() { " and rules of unidentified groups" } else { "" };
-        let account_suffix = &observation.scope;
-        observation.scope = format!("{}{unidentified_suffix}{account_suffix}", pluralize(count, "security group"));
+        // The `scope` that was read names at most the account. The headline puts the number of groups before that.
+        observation.scope.insert_str(0, &describe_group_count(&observation.inventory));
         Ok(observation)
+    }
+
+    /// Reads the security groups from AWS, with a note for each query that was denied.
+    async fn read_live(&self, session: &Session) -> Result<GroupsObservation, CommandError> {
+        let taken = now_rfc3339();
+        let read = aws::all_groups(session, self.region.as_deref(), self.profile.as_deref()).await?;
+        let (inventory, denied, scope, calls) = read;
+        let note = |query: &snapshot::UnseenQuery| {
+            format!("{} was denied, so the results are incomplete: {}", query.action, query.reason)
+        };
+        Ok(GroupsObservation { inventory, scope, taken, calls, notes: denied.iter().map(note).collect() })
     }
 
     /// Reads the security groups of the plans or states at `path`, with notes on what could not be resolved.
@@ -139,28 +144,38 @@ impl AllGroupsScope {
         path: &Path,
         expected: &SnapshotSource,
     ) -> Result<GroupsObservation, CommandError> {
-        let mut input_notes = Vec::new();
-        let units = input::read_units(session, path, self.source_dir.as_deref(), &mut input_notes).await?;
+        let mut notes = Vec::new();
+        let units = input::read_units(session, path, self.source_dir.as_deref(), &mut notes).await?;
         if units.len() > 1 || path.is_dir() {
             let noun = if *expected == SnapshotSource::TerraformPlan { "plan" } else { "state" };
-            input_notes.insert(0, format!("read {} from {}", pluralize(units.len(), noun), input::name(path)));
+            notes.insert(0, format!("read {} from {}", pluralize(units.len(), noun), input::name(path)));
         }
 
-        let (merged, any_unit_has_source) = self.merge_units(units, expected)?;
-
-        let AllGroups { mut inventory, taken, has_source_files: all_units_have_source, mut notes, unparsed, .. } =
-            merged;
-        notes.splice(..0, input_notes);
-        // Terragrunt's generated files are in no repository, so locations in them move to the file of their unit or
-        // stack.
-        inventory.locations.values_mut().for_each(terragrunt::leave_generated_files);
-
+        let (mut merged, any_unit_has_source) = self.merge_units(units, expected)?;
+        // Terragrunt's generated files are in no repository, so findings point to the file of their unit or stack.
+        merged.inventory.locations.values_mut().for_each(terragrunt::leave_generated_files);
         if let Some(dir) = &self.source_dir
             && !any_unit_has_source
         {
-            return Err(unusable_source_dir_error(dir, path, &unparsed));
+            return Err(unusable_source_dir_error(dir, path, &merged.unparsed));
         }
-        notes.extend(unparsed.iter().map(|place| format!("{place}: cannot be parsed as HCL, so the file is ignored")));
+
+        notes.append(&mut merged.notes);
+        notes.extend(Self::incomplete_input_notes(&merged, path));
+        Ok(GroupsObservation {
+            inventory: merged.inventory,
+            scope: String::new(),
+            taken: merged.taken,
+            calls: 0,
+            notes,
+        })
+    }
+
+    /// Notes unparsable source files, missing ones that would resolve more rules, and an input without any groups.
+    fn incomplete_input_notes(merged: &AllGroups, path: &Path) -> Vec<String> {
+        let AllGroups { inventory, has_source_files: all_units_have_source, unparsed, .. } = merged;
+        let mut notes: Vec<String> =
+            unparsed.iter().map(|place| format!("{place}: cannot be parsed as HCL, so the file is ignored")).collect();
 
         let is_source_missing = !all_units_have_source && unparsed.is_empty();
         let has_unresolved_rules =
@@ -171,8 +186,7 @@ impl AllGroupsScope {
         if inventory.groups.is_empty() {
             notes.push(format!("{} has no security groups or rules", input::name(path)));
         }
-
-        Ok(GroupsObservation { inventory, scope: String::new(), taken, calls: 0, notes })
+        notes
     }
 
     /// Merges the security groups of all units. Also returns whether the `.tf` files of any unit were found.
@@ -197,6 +211,12 @@ impl AllGroupsScope {
         }
         Ok((merged.expect("invariant: an input has at least one unit"), any_unit_has_source))
     }
+}
+
+fn describe_group_count(inventory: &Inventory) -> String {
+    let identified = inventory.groups.iter().filter(|group| !group.is_unidentified).count();
+    let suffix = if identified < inventory.groups.len() { " and rules of unidentified groups" } else { "" };
+    format!("{}{suffix}", pluralize(identified, "security group"))
 }
 
 /// Explains why `--source-dir` supplied no source for the plan or state at `path`.

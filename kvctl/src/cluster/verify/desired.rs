@@ -13,7 +13,8 @@ use infra::verify::snapshot::Snapshot;
 /// The placeholder for an unknown or masked account id, which bucket names and policies contain.
 const NO_ACCOUNT: &str = "000000000000";
 
-/// Returns the desired resources in a form that is comparable with `snapshot`.
+/// Returns the desired resources in a form that is comparable with `snapshot`. `recorded_account` is used if
+/// neither the snapshot nor the specification names the account.
 pub(super) fn resources_for_snapshot(
     network: &Network,
     recorded_account: Option<&str>,
@@ -31,13 +32,7 @@ pub(super) fn resources_for_snapshot(
     // Alarms that kvctl introduced after the cluster was deployed do not count as missing.
     desired::accept_earlier_alarms(&mut desired, snapshot.observed.found.iter().map(|found| &found.spec));
 
-    // Another release of kvctl may have deployed the cluster, with another boot script and thus other user data.
-    let boot_script = scripts::BOOT.sha256();
-    let has_same_boot_script = snapshot
-        .observed
-        .of(Kind::Object)
-        .any(|found| matches!(&found.spec, Spec::Object(object) if object.path.contains(&boot_script)));
-
+    let has_same_boot_script = has_current_boot_script(&snapshot.observed);
     // The S3 keys of the support files (scripts and kvctl) depend on the release, and the daemon's key on its binary.
     // An object whose key is unknown cannot be expected.
     desired.retain(|resource| match &resource.spec {
@@ -51,6 +46,13 @@ pub(super) fn resources_for_snapshot(
     }
 
     desired
+}
+
+/// Whether the cluster's S3 objects include this release's boot script, whose path contains its digest. Another release
+/// of kvctl may have deployed the cluster, with another script and thus other user data.
+fn has_current_boot_script(observed: &ObservedCluster) -> bool {
+    let digest = scripts::BOOT.sha256();
+    observed.of(Kind::Object).any(|found| matches!(&found.spec, Spec::Object(object) if object.path.contains(&digest)))
 }
 
 /// Returns the desired resources of a cluster that was not observed.

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use infra::plan::{Blocker, NewPublicAccess, Plan, Risk, StepAction};
+use infra::plan::{Blocker, NewPublicAccess, Plan, PlanStep, Risk, StepAction};
+use infra::resource::DesiredResource;
 use infra::verify::fix::{RepairPlan, open_paths, plan_repair};
 use infra::verify::render::VerifyDocument;
 use infra::verify::snapshot::Snapshot;
@@ -73,6 +74,7 @@ pub(super) async fn run(
     Box::pin(in_transaction(session, target, SecretUse::None, change)).await
 }
 
+/// Shows the repair, applies it once the operator has confirmed it, and reports the findings that remain.
 async fn fix_findings(
     command: AwsCommand<'_>,
     verify: &VerifyOptions,
@@ -86,12 +88,7 @@ async fn fix_findings(
 
     refuse_foreign(&initial.repair.plan)?;
     if initial.has_port_mismatch {
-        let message = "the nodes run with different ports than cluster.yaml specifies; security groups and network ACLs for the \
-             new ports would cut them off";
-        return Err(CommandError::new(Exit::Refused, message).hint(
-            "nothing was changed; restore the previous ports, or replace the instances: kvctl cluster up \
-             --accept-outage",
-        ));
+        return Err(port_mismatch_error());
     }
 
     if verify.dry_run || initial.repair.plan.steps.is_empty() {
@@ -106,6 +103,14 @@ async fn fix_findings(
     session.ui.note(format!("to undo: kvctl verify --undo {}", undo_file.display()));
     output::print_report(session, &latest.document)?;
     Ok(acceptance::findings_exit_code(&latest.document, verify.fail_on))
+}
+
+fn port_mismatch_error() -> CommandError {
+    let message = "the nodes run with different ports than cluster.yaml specifies; security groups and network \
+        ACLs for the new ports would cut them off";
+    CommandError::new(Exit::Refused, message).hint(
+        "nothing was changed; restore the previous ports, or replace the instances: kvctl cluster up --accept-outage",
+    )
 }
 
 /// Reverts a repair.
@@ -211,15 +216,12 @@ impl FixRun<'_> {
         let snapshot = self.repairer.observe(now_rfc3339()).await?;
         let desired = desired::resources_for_snapshot(&self.target.network, recorded_account(self.target), &snapshot);
         let drift = infra::verify::plan_drift_repair(&desired, &snapshot);
-
-        let rows = infra::verify::reachability_matrix(&self.target.network, &snapshot, &desired).into_iter();
-        let required = rows.filter(|row| row.must_pass);
-        let unblocked = required.filter(|row| row.stop.is_none());
-        let passing_flows = unblocked.map(|row| format!("{} to {} ({})", row.from, row.to, row.reason)).collect();
+        let passing_flows = self.passing_flows(&snapshot, &desired);
 
         let document =
             self.rules.evaluate(self.subject, &VerifyObservation::from_snapshot(snapshot.clone(), desired))?.document;
         let unaccepted = document.findings.iter().filter(|finding| finding.accepted.is_none());
+        // A repair may interrupt traffic briefly, but never deletes a resource that served traffic or held data.
         let max_risk = Risk::Disruptive;
         let repair = plan_repair(&drift, unaccepted, max_risk);
 
@@ -227,6 +229,14 @@ impl FixRun<'_> {
         let has_port_mismatch = outage.is_some_and(|outage| outage.other_ports);
         let openings = repair.plan.openings(&drift);
         Ok(FixEvaluation { snapshot, passing_flows, document, repair, has_port_mismatch, openings })
+    }
+
+    /// Describes the required network flows that nothing blocks.
+    fn passing_flows(&self, snapshot: &Snapshot, desired: &[DesiredResource]) -> BTreeSet<String> {
+        let rows = infra::verify::reachability_matrix(&self.target.network, snapshot, desired).into_iter();
+        let required = rows.filter(|row| row.must_pass);
+        let unblocked = required.filter(|row| row.stop.is_none());
+        unblocked.map(|row| format!("{} to {} ({})", row.from, row.to, row.reason)).collect()
     }
 
     /// Applies the steps that were shown, one at a time. A denied step stops only the steps that depend on it.
@@ -251,10 +261,7 @@ impl FixRun<'_> {
                 return Err(stopped_error("interrupted; the step in progress was finished", undo_file));
             }
 
-            undo.records.extend(UndoRecord::of(step, &latest.snapshot.observed));
-            // Make the undo record durable before the step changes anything.
-            let json = undo.to_json().map_err(|error| CommandError::failed("no undo file").because(&error))?;
-            files::write(undo_file, &json)?;
+            Self::save_undo_record(step, &latest.snapshot, &mut undo, undo_file)?;
             match self.repairer.apply(&single_step_plan).await {
                 Err(error) if error.exit() == Exit::Credentials => {
                     denied.insert(step_identity(step), error);
@@ -274,6 +281,18 @@ impl FixRun<'_> {
         Err(stopped_error("more steps are needed than were shown", undo_file))
     }
 
+    /// Adds the record that undoes `step` to the log, and makes the log durable. This must precede the step.
+    fn save_undo_record(
+        step: &PlanStep,
+        before: &Snapshot,
+        undo: &mut UndoLog,
+        undo_file: &Path,
+    ) -> Result<(), CommandError> {
+        undo.records.extend(UndoRecord::of(step, &before.observed));
+        let json = undo.to_json().map_err(|error| CommandError::failed("no undo file").because(&error))?;
+        files::write(undo_file, &json)
+    }
+
     /// Verifies the cluster after a step, and fails if a regression persists. AWS may not show a change at once, so a
     /// regression is observed several times before it counts.
     async fn evaluate_after_step(
@@ -281,25 +300,26 @@ impl FixRun<'_> {
         before: &FixEvaluation,
         undo_file: &Path,
     ) -> Result<FixEvaluation, CommandError> {
-        let mut wait = FIRST_OBSERVATION_DELAY;
+        let mut delay = FIRST_OBSERVATION_DELAY;
         for observation in 1..=MAX_OBSERVATIONS {
             let evaluation = self.evaluate().await?;
-            let worse = regressions(before, &evaluation);
-            if worse.is_empty() {
+            let regressed = regressions(before, &evaluation);
+            if regressed.is_empty() {
                 return Ok(evaluation);
             }
             if observation == MAX_OBSERVATIONS {
-                return Err(stopped_error(&format!("a step made something worse: {}", worse.join(", ")), undo_file));
+                let reason = format!("a step made something worse: {}", regressed.join(", "));
+                return Err(stopped_error(&reason, undo_file));
             }
-            clock::sleep(wait).await;
-            wait *= 2;
+            clock::sleep(delay).await;
+            delay *= 2;
         }
         unreachable!("invariant: the last observation returns")
     }
 }
 
 /// Identifies a step across successive plans, in which the creation of a resource may turn into an update or a wait.
-fn step_identity(step: &infra::plan::PlanStep) -> String {
+fn step_identity(step: &PlanStep) -> String {
     match &step.action {
         StepAction::Delete { found } => format!("delete {} {}", found.kind(), found.id),
         StepAction::Create { .. } | StepAction::Update { .. } | StepAction::Await { .. } => {

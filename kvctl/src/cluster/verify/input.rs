@@ -81,11 +81,14 @@ pub(super) async fn read_units(
     if documents.len() < 2 {
         return Ok(vec![UnitInput { name: String::new(), path: path.to_owned(), text, dirs }]);
     }
+    Ok(numbered_units(documents, path, root, dirs))
+}
 
-    // Terragrunt's output does not say which unit each document is from, so the units are numbered, and each may have
-    // its configuration in any unit's directory.
+/// Makes a unit of each document in the file at `path`. Terragrunt's output does not say which unit a document is from,
+/// so the units are numbered. The configuration of each is sought in all units below `root`, then in `fallback_dirs`.
+fn numbered_units(documents: Vec<&str>, path: &Path, root: &Path, fallback_dirs: Vec<PathBuf>) -> Vec<UnitInput> {
     let dirs: Vec<PathBuf> =
-        terragrunt::units(root).iter().flat_map(|unit| with_working_dirs(unit)).chain(dirs).collect();
+        terragrunt::units(root).iter().flat_map(|unit| with_working_dirs(unit)).chain(fallback_dirs).collect();
     let mut units = Vec::new();
     for (text, number) in documents.into_iter().zip(1..) {
         units.push(UnitInput {
@@ -95,10 +98,11 @@ pub(super) async fn read_units(
             dirs: dirs.clone(),
         });
     }
-    Ok(units)
+    units
 }
 
-/// Reads the plans that Terragrunt wrote into the directory `path`. Their units have the same layout below `root`.
+/// Reads the plans that Terragrunt wrote into the directory `path`. The plan in `path/UNIT` has its configuration in
+/// `root/UNIT`. `notes` gets the directories that were not searched.
 async fn read_plan_dir(
     session: &Session,
     path: &Path,
@@ -164,26 +168,29 @@ pub(super) fn read_text(path: &Path, hint: &str) -> Result<String, CommandError>
     read_bytes(path).and_then(|bytes| decode(path, &bytes)).map_err(|error| error.hint(hint))
 }
 
-/// Reads a plan or state as JSON. For a binary plan, Terraform runs in the first of `dirs` that is initialized.
+/// Reads a plan or state as JSON. A binary plan, which is a ZIP archive, is converted by Terraform in one of `dirs`.
 pub(super) async fn read_terraform(session: &Session, path: &Path, dirs: &[PathBuf]) -> Result<String, CommandError> {
     let mut bytes = read_bytes(path).map_err(|error| error.hint(TERRAFORM_HINT))?;
     if bytes.starts_with(ZIP_SIGNATURE) {
-        let hint = "convert it in the directory of its configuration: terraform show -json PLANFILE";
-        if is_stdin(path) || !path.is_file() {
-            return Err(CommandError::usage("a binary plan cannot be read from a pipe")
-                .hint("give its path")
-                .hint(hint));
-        }
-
-        // If none is initialized, Terraform still runs, and its own error explains what is missing.
-        let initialized = dirs.iter().find(|dir| dir.join(".terraform").is_dir());
-        let dir = initialized.or(dirs.last()).map_or(Path::new("."), PathBuf::as_path);
-        let settings = &session.settings;
-        let shown =
-            saved_plan::show_json(settings.terraform.as_deref(), &settings.search_path, dir, path, MAX_BYTES_U64).await;
-        bytes = shown.map_err(|error| unusable(path).because(&error).hint(hint))?;
+        bytes = binary_plan_to_json(session, path, dirs).await?;
     }
     decode(path, &bytes).map_err(|error| error.hint(TERRAFORM_HINT))
+}
+
+/// Runs `terraform show -json` on the plan, in the first of `dirs` that is initialized.
+async fn binary_plan_to_json(session: &Session, path: &Path, dirs: &[PathBuf]) -> Result<Vec<u8>, CommandError> {
+    let hint = "convert it in the directory of its configuration: terraform show -json PLANFILE";
+    if is_stdin(path) || !path.is_file() {
+        return Err(CommandError::usage("a binary plan cannot be read from a pipe").hint("give its path").hint(hint));
+    }
+
+    // If none is initialized, Terraform still runs, and its own error explains what is missing.
+    let initialized = dirs.iter().find(|dir| dir.join(".terraform").is_dir());
+    let dir = initialized.or(dirs.last()).map_or(Path::new("."), PathBuf::as_path);
+    let settings = &session.settings;
+    let shown =
+        saved_plan::show_json(settings.terraform.as_deref(), &settings.search_path, dir, path, MAX_BYTES_U64).await;
+    shown.map_err(|error| unusable(path).because(&error).hint(hint))
 }
 
 /// The error for JSON that is not a usable plan or state.

@@ -29,7 +29,8 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
-/// Verifies the requested cluster, or without one all security groups.
+/// Verifies the requested cluster, or without one all security groups. The options may instead ask to watch the
+/// findings, to fix them or to undo a fix.
 pub(super) async fn run(
     session: &Session,
     request: Option<&ClusterRequest>,
@@ -67,10 +68,19 @@ pub(super) async fn run(
     if verify.watch {
         return watch::run(session, verify, &subject, &rules).await;
     }
+    verify_once(session, verify, &subject, &rules).await
+}
 
+/// Observes and checks the subject, saves a snapshot and a baseline if requested, and prints the redacted report.
+async fn verify_once(
+    session: &Session,
+    verify: &VerifyOptions,
+    subject: &source::VerifySubject,
+    rules: &acceptance::AcceptanceRules,
+) -> Result<Exit, CommandError> {
     let observation = subject.observe(session).await?;
     source::save_snapshot(session, verify, &observation)?;
-    let acceptance::EvaluatedReport { mut document, notes } = rules.evaluate(&subject, &observation)?;
+    let acceptance::EvaluatedReport { mut document, notes } = rules.evaluate(subject, &observation)?;
     acceptance::write_baseline(session, verify, &document)?;
 
     document.redact(&observation.sensitive);

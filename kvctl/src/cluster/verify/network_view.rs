@@ -34,11 +34,15 @@ pub(super) fn check_options(verify: &VerifyOptions, input: &Input) -> Result<(),
         return Err(CommandError::usage("--diagram needs a file, because the report goes to standard output")
             .hint("for example: --diagram network.svg"));
     }
-    if *input != Input::Specification {
-        return Ok(());
+    if *input == Input::Specification {
+        check_specification_options(verify)?;
     }
+    Ok(())
+}
 
-    let checking = [
+/// Refuses `--from spec` with a flag that needs checks to run, or with nothing to show.
+fn check_specification_options(verify: &VerifyOptions) -> Result<(), CommandError> {
+    let flags_needing_checks = [
         ("--watch", verify.watch),
         ("--fix", verify.fix),
         ("--undo", verify.undo.is_some()),
@@ -47,7 +51,7 @@ pub(super) fn check_options(verify: &VerifyOptions, input: &Input) -> Result<(),
         ("--write-baseline", verify.write_baseline.is_some()),
         ("--save-snapshot", verify.save_snapshot.is_some()),
     ];
-    if let Some((flag, _)) = checking.iter().find(|(_, is_given)| *is_given) {
+    if let Some((flag, _)) = flags_needing_checks.iter().find(|(_, is_given)| *is_given) {
         return Err(CommandError::usage(format!("--from spec checks nothing, so {flag} cannot be used"))
             .hint(format!("omit {flag}, or choose another source")));
     }

@@ -98,31 +98,12 @@ pub(super) fn resolve(
     from: Input,
 ) -> Result<VerifySubject, CommandError> {
     let Some(request) = request else {
-        let cluster = VerifyTarget::Account(AllGroupsScope::from_options(verify, &from)?);
-        // Code scanning tools need a file to attach results to.
-        let specification = match &from {
-            Input::TerraformPlan(path) | Input::TerraformState(path) | Input::DescribedGroups(path) => {
-                Some(path.clone())
-            }
-            _ => verify.file.clone(),
-        };
-        return Ok(VerifySubject { from, topics: [Topic::SgRules].into(), cluster, specification });
+        return resolve_all_groups(verify, from);
     };
 
-    if matches!(from, Input::DescribedGroups(_)) {
-        return Err(
-            CommandError::usage("a list of security groups does not describe a cluster").hint("add --all-groups")
-        );
-    }
-    let is_local = from == Input::Local;
-    if verify.probe && !is_local {
-        return Err(CommandError::usage("--probe works only on a local cluster")
-            .hint("a cluster in AWS is checked through the AWS API; omit --probe"));
-    }
-    if verify.save_snapshot.is_some() && is_local {
-        return Err(CommandError::usage("--save-snapshot is for clusters in AWS"));
-    }
+    check_cluster_options(verify, &from)?;
 
+    let is_local = from == Input::Local;
     let available = if is_local { local::topics() } else { Topic::ALL.into_iter().collect() };
     let topics = select_topics(available, verify.topic)?;
     let cluster = if is_local {
@@ -131,6 +112,34 @@ pub(super) fn resolve(
         resolve_network_target(session, request)?
     };
     Ok(VerifySubject { from, topics, cluster, specification: verify.file.clone() })
+}
+
+fn resolve_all_groups(verify: &VerifyOptions, from: Input) -> Result<VerifySubject, CommandError> {
+    let cluster = VerifyTarget::Account(AllGroupsScope::from_options(verify, &from)?);
+    // Code scanning tools need a file to attach results to.
+    let specification = match &from {
+        Input::TerraformPlan(path) | Input::TerraformState(path) | Input::DescribedGroups(path) => Some(path.clone()),
+        _ => verify.file.clone(),
+    };
+    Ok(VerifySubject { from, topics: [Topic::SgRules].into(), cluster, specification })
+}
+
+/// Refuses an input that describes no cluster, and options that are for the other kind of cluster.
+fn check_cluster_options(verify: &VerifyOptions, from: &Input) -> Result<(), CommandError> {
+    if matches!(from, Input::DescribedGroups(_)) {
+        return Err(
+            CommandError::usage("a list of security groups does not describe a cluster").hint("add --all-groups")
+        );
+    }
+    let is_local = *from == Input::Local;
+    if verify.probe && !is_local {
+        return Err(CommandError::usage("--probe works only on a local cluster")
+            .hint("a cluster in AWS is checked through the AWS API; omit --probe"));
+    }
+    if verify.save_snapshot.is_some() && is_local {
+        return Err(CommandError::usage("--save-snapshot is for clusters in AWS"));
+    }
+    Ok(())
 }
 
 /// Returns the requested topic, or by default all that are available. Only a local cluster lacks some.

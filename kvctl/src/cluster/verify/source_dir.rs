@@ -38,13 +38,16 @@ impl SourceDir {
             return None;
         }
         let text = text_file::read(&path, MAX_FILE_BYTES).ok()?;
+        Some((self.reported_path(path, &text), text))
+    }
 
-        // A copy in Terragrunt's cache is reported under the path of its original.
+    /// Returns the path to report for a file with this text. A copy in Terragrunt's cache gets that of its original.
+    fn reported_path(&self, path: PathBuf, text: &str) -> String {
         let has_same_text = |other: &PathBuf| text_file::read(other, MAX_FILE_BYTES).is_ok_and(|found| found == text);
         let original = terragrunt::originals(&path, &self.base).into_iter().find(has_same_text);
         let source_path = original.and_then(|original| original.canonicalize().ok()).unwrap_or(path);
         let reported_path = source_path.strip_prefix(&self.base).unwrap_or(&source_path);
-        Some((reported_path.display().to_string(), text))
+        reported_path.display().to_string()
     }
 }
 

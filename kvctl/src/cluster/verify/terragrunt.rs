@@ -22,6 +22,7 @@ const MAX_DEPTH: usize = 64;
 const MAX_UNIT_FILE_BYTES: u64 = 1024 * 1024;
 
 /// The directories at or below `dir` that hold one of these files. `notes` gets those that cannot be searched.
+/// `depth` is the number of levels that the search has already descended.
 fn dirs_with(dir: &Path, files: &[&str], depth: usize, notes: &mut Vec<String>) -> Vec<PathBuf> {
     let skipped = |path: &Path, reason: &str| format!("{} was not searched for plans: {reason}", path.display());
     let mut paths: Vec<PathBuf> = match std::fs::read_dir(dir) {

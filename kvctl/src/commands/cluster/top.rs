@@ -64,13 +64,9 @@ pub async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError>
     top::run(session, &TopOptions { interval: top.interval, count }, &|frame| {
         match frame {
             Ok(frame) => show(session, &frame)?,
+            // When no node responds, a script gets an error, while the text display keeps polling.
             Err((_, error)) if session.is_machine_readable() => return Err(error.into()),
-            Err((cluster, error)) => {
-                let advice = "start the nodes: kvctl cluster up\nread their logs: kvctl logs";
-                // `complete` adds the user's options, such as `--state-dir`, to the suggested commands.
-                let message = session.ui.caller.complete(&format!("{cluster}: no node responds: {error}\n{advice}"));
-                draw_frame(session, &message)?;
-            }
+            Err((cluster, error)) => draw_outage(session, cluster, &error.to_string())?,
         }
         session.ui.stop_if_output_closed()
     })
@@ -78,7 +74,16 @@ pub async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError>
     Ok(Exit::Ok)
 }
 
-fn show(session: &Session, TopFrame { assessment, rates, node_rates, ring }: &TopFrame) -> Result<(), CommandError> {
+/// Draws a frame that says why no node responds, and what to do about it.
+fn draw_outage(session: &Session, cluster: &str, error: &str) -> Result<(), CommandError> {
+    let advice = "start the nodes: kvctl cluster up\nread their logs: kvctl logs";
+    // `complete` adds the user's options, such as `--state-dir`, to the suggested commands.
+    let message = session.ui.caller.complete(&format!("{cluster}: no node responds: {error}\n{advice}"));
+    draw_frame(session, &message)
+}
+
+fn show(session: &Session, frame: &TopFrame) -> Result<(), CommandError> {
+    let TopFrame { assessment, rates, node_rates, .. } = frame;
     let nodes = assessment.rows.iter().zip(node_rates).map(|(row, rates)| TopNodeJson { row, rates: *rates });
     let nodes: Vec<TopNodeJson<'_>> = nodes.collect();
     let ui = &session.ui;
@@ -94,10 +99,16 @@ fn show(session: &Session, TopFrame { assessment, rates, node_rates, ring }: &To
         };
         return if session.settings.output == OutputMode::Jsonl { ui.json_line(&document) } else { ui.json(&document) };
     }
+    draw_frame(session, &render_frame(session, frame, &nodes))
+}
 
+/// Renders the headline, the node table, the health conditions, and the ring with its latest epochs.
+fn render_frame(session: &Session, frame: &TopFrame, nodes: &[TopNodeJson<'_>]) -> String {
+    let TopFrame { assessment, rates, ring, .. } = frame;
+    let ui = &session.ui;
     let load = rates.map_or_else(|| "no rates yet".to_owned(), format_rates);
     let header = format!("{}\n{load}", assessment.headline(session));
-    let node_table = render_nodes(&nodes, ui.terminal_width());
+    let node_table = render_nodes(nodes, ui.terminal_width());
     // Conditions suggest kvctl commands, to which `complete` adds the user's options.
     let conditions = ui.caller.complete(&assessment.condition_lines().join("\n"));
     let mut parts = vec![header, node_table, conditions];
@@ -107,7 +118,7 @@ fn show(session: &Session, TopFrame { assessment, rates, node_rates, ring }: &To
         parts.extend([ring_summary.clone(), epochs.join("\n")]);
     }
     parts.retain(|part| !part.is_empty());
-    draw_frame(session, &parts.join("\n\n"))
+    parts.join("\n\n")
 }
 
 /// Draws `text` as the next frame, wrapped to the terminal's width.

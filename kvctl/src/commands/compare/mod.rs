@@ -64,9 +64,11 @@ async fn observe_and_report(
     engines: &CompareEnginesArgs,
 ) -> Result<Exit, CommandError> {
     let target = aws_target::resolve(session, &target.request)?;
-    let from = engines.from.as_deref();
-    let with = engines.with.as_deref();
-    let comparison = compare::engines(session, &target, from, with, engines.terraform.as_deref()).await?;
+    // Without files, the first side is the specification and the second is a new Terraform plan.
+    let second_side_file = engines.from.as_deref();
+    let first_side_file = engines.with.as_deref();
+    let comparison =
+        compare::engines(session, &target, second_side_file, first_side_file, engines.terraform.as_deref()).await?;
     let exit = match comparison.outcome() {
         ComparisonOutcome::Same => Exit::Ok,
         ComparisonOutcome::Differ => Exit::Findings,

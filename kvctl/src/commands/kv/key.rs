@@ -50,7 +50,7 @@ pub(crate) struct PrefixFlag {
 }
 
 impl PrefixFlag {
-    /// Returns the prefix from the flag or from the argument.
+    /// Returns the prefix from the flag or from the argument. An empty one counts as not given.
     pub(super) fn or_positional<'a>(
         &'a self,
         argument: &'a std::ffi::OsString,

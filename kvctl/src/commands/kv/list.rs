@@ -84,57 +84,86 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
     let query = build_query(list, encoding, is_long)?;
     let client = list.carried.client(session)?;
 
-    let mut entries = Vec::new();
-    let mut unprintable = 0_usize;
-    let mut is_first_row = true;
-    let mut print = |mut entry: DelimitedEntry| {
-        // JSON keeps the server's percent-encoding unless another encoding was requested.
-        if session.is_machine_readable()
-            && let Some(requested) = list.key_encoding
-        {
-            let fits_encoding = reencode_key(key_or_prefix(&mut entry), requested)?;
-            if !fits_encoding {
-                unprintable += 1;
-            }
-        }
-
-        match session.settings.output {
-            // JSON is a single array, which is printed at the end.
-            OutputMode::Json => entries.push(entry),
-            OutputMode::Jsonl => session.ui.json_line(&entry)?,
-            OutputMode::Table => {
-                if is_first_row && has_sizes(&entry, is_long) {
-                    session.ui.line(row("size", "expires", "key"))?;
-                }
-                is_first_row = false;
-                let fits_encoding = print_key(session, encoding, &entry, is_long)?;
-                if !fits_encoding {
-                    unprintable += 1;
-                }
-            }
-        }
-        session.ui.stop_if_output_closed()
+    let mut printer = KeyPrinter {
+        session,
+        requested_encoding: list.key_encoding,
+        is_long,
+        is_first_row: true,
+        json_entries: Vec::new(),
+        unprintable_keys: 0,
     };
-
     if let Some(delimiter) = &list.delimiter {
         let delimiter = decode(delimiter.as_bytes(), encoding)?;
-        keys::list::run_delimited(&client, query, &delimiter, print).await?;
+        keys::list::run_delimited(&client, query, &delimiter, |entry| printer.print(entry)).await?;
     } else {
-        // A node of release 0.1.0 cannot send details, which is an error only if `--long` asked for them.
+        // An old node may be unable to list sizes and TTLs, which is an error only if `--long` asked for them.
         let requires_details = list.long;
-        keys::list::run(&client, query, requires_details, |item| print(DelimitedEntry::Key(item))).await?;
+        keys::list::run(&client, query, requires_details, |item| printer.print(DelimitedEntry::Key(item))).await?;
     }
 
-    if session.settings.output == OutputMode::Json {
-        session.ui.json(&entries)?;
-    }
-    if unprintable > 0 {
-        session.ui.warn(format!(
-            "{unprintable} keys are not plain text and are shown percent-encoded; to encode all keys, use --key-encoding \
-             percent"
-        ));
-    }
+    printer.finish()?;
     Ok(Exit::Ok)
+}
+
+/// Prints the entries of a listing as they arrive.
+struct KeyPrinter<'a> {
+    session: &'a Session,
+    requested_encoding: Option<KeyEncoding>,
+    /// Whether the table shows sizes and TTLs.
+    is_long: bool,
+    is_first_row: bool,
+    /// JSON is a single array, which is printed at the end.
+    json_entries: Vec<DelimitedEntry>,
+    unprintable_keys: usize,
+}
+
+impl KeyPrinter<'_> {
+    fn print(&mut self, mut entry: DelimitedEntry) -> Result<(), CommandError> {
+        // JSON keeps the server's percent-encoding unless another encoding was requested.
+        if self.session.is_machine_readable()
+            && let Some(encoding) = self.requested_encoding
+        {
+            let fits_encoding = reencode_key(key_or_prefix(&mut entry), encoding)?;
+            if !fits_encoding {
+                self.unprintable_keys += 1;
+            }
+        }
+
+        match self.session.settings.output {
+            OutputMode::Json => self.json_entries.push(entry),
+            OutputMode::Jsonl => self.session.ui.json_line(&entry)?,
+            OutputMode::Table => self.print_row(&entry)?,
+        }
+        self.session.ui.stop_if_output_closed()
+    }
+
+    fn print_row(&mut self, entry: &DelimitedEntry) -> Result<(), CommandError> {
+        if self.is_first_row && has_sizes(entry, self.is_long) {
+            self.session.ui.line(row("size", "expires", "key"))?;
+        }
+        self.is_first_row = false;
+
+        let fits_encoding = print_key(self.session, self.requested_encoding.unwrap_or_default(), entry, self.is_long)?;
+        if !fits_encoding {
+            self.unprintable_keys += 1;
+        }
+        Ok(())
+    }
+
+    /// Prints the JSON array, if that is the format, and warns of keys that the encoding could not represent.
+    fn finish(self) -> Result<(), CommandError> {
+        let Self { session, json_entries, unprintable_keys, .. } = self;
+        if session.settings.output == OutputMode::Json {
+            session.ui.json(&json_entries)?;
+        }
+        if unprintable_keys > 0 {
+            session.ui.warn(format!(
+                "{unprintable_keys} keys are not plain text and are shown percent-encoded; to encode all keys, \
+                 use --key-encoding percent"
+            ));
+        }
+        Ok(())
+    }
 }
 
 fn row(size: &str, expires: &str, key: &str) -> String {

@@ -161,6 +161,7 @@ fn read_value(put: &PutArgs) -> Result<Bytes, CommandError> {
     }
 }
 
+/// Reads a value, and at most one byte beyond the size limit to detect excess. `name` names the source in errors.
 fn read_bounded(source: impl Read, name: &str) -> Result<Bytes, CommandError> {
     let mut bytes = Vec::new();
     let read = source.take(MAX_VALUE_BYTES + 1).read_to_end(&mut bytes);

@@ -98,20 +98,21 @@ fn print_event(session: &Session, encoding: KeyEncoding, event: &Event) -> Resul
 }
 
 /// Formats a change, showing the start of a text value or the size of a binary one.
-fn format_change(name: &str, item: &ListItem, encoding: KeyEncoding) -> Result<String, CommandError> {
+fn format_change(event_name: &str, item: &ListItem, encoding: KeyEncoding) -> Result<String, CommandError> {
     let unreadable = |error: &dyn std::error::Error| {
         CommandError::failed("the server sent a change that cannot be read").because(error)
     };
     let key = key_text::decode(item.key.as_bytes()).map_err(|error| unreadable(&error))?;
+    // A key that `encoding` cannot represent stays percent-encoded, as the server sent it.
     let key = encode(&key, encoding).unwrap_or_else(|| item.key.clone());
     let Some(value) = &item.value else {
         // A change without a value is a deletion. It carries an expiry time only if the TTL caused it.
         let why = if item.expires_at.is_some() { "  (expired)" } else { "" };
-        return Ok(format!("{name:<6}  {key}{why}"));
+        return Ok(format!("{event_name:<6}  {key}{why}"));
     };
 
     let value = STANDARD.decode(value).map_err(|error| unreadable(&error))?;
-    Ok(format!("{name:<6}  {key}  {}", preview_value(&value)))
+    Ok(format!("{event_name:<6}  {key}  {}", preview_value(&value)))
 }
 
 fn preview_value(value: &[u8]) -> String {

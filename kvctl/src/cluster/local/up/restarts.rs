@@ -73,6 +73,7 @@ impl LocalUpRun<'_> {
         Ok(())
     }
 
+    /// Stops the node, starts it again and waits until it responds. The new process is added to `started`.
     async fn restart_one(
         &self,
         node: &TopologyNode,
@@ -92,9 +93,9 @@ impl LocalUpRun<'_> {
             }
         }
 
-        let taken = taken_ports(node).await;
-        if !taken.is_empty() {
-            return Err(CommandError::new(Exit::Partial, taken.join("\n"))
+        let port_conflicts = await_ports_released(node).await;
+        if !port_conflicts.is_empty() {
+            return Err(CommandError::new(Exit::Partial, port_conflicts.join("\n"))
                 .hint(format!("{name} is stopped; once its ports are free: kvctl cluster up")));
         }
 
@@ -118,7 +119,7 @@ impl LocalUpRun<'_> {
 }
 
 /// Waits for a stopped node's ports to be released, and describes those that stay in use.
-async fn taken_ports(node: &TopologyNode) -> Vec<String> {
+async fn await_ports_released(node: &TopologyNode) -> Vec<String> {
     let deadline = clock::monotonic_now() + PORTS_GRACE;
     loop {
         let taken = ports::find_conflicts(ports::node_addresses(node));

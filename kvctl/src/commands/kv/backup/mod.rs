@@ -95,23 +95,7 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
         return Err(CommandError::usage("--identity needs --list").hint("to encrypt, add --encrypt-to PUBLIC_KEY"));
     }
 
-    let mut options = BackupOptions {
-        to: backup.to.clone(),
-        prefix: backup.prefix.as_bytes().to_vec(),
-        consistency: backup.consistency.into(),
-        resume: backup.resume,
-        compress: backup.compress,
-        encrypt_to: backup.encrypt_to.clone(),
-        keep: backup.keep,
-        warn_after: backup.warn_after,
-    };
-    let needs_directory = backup.keep.is_some() || backup.schedule.is_some();
-    let name_implies_compression = typos::check_extension(&session.ui, &options, needs_directory)?;
-    if name_implies_compression && !options.compress {
-        session.ui.note("note: compressing with zstd, as the file name implies");
-        options.compress = true;
-    }
-
+    let options = checked_options(session, backup)?;
     if let Some(calendar) = &backup.schedule {
         return schedule(session, backup, &options, calendar);
     }
@@ -124,6 +108,29 @@ pub async fn run(session: &Session, backup: &BackupArgs) -> Result<Exit, Command
         session.ui.json(&written)?;
     }
     Ok(Exit::Ok)
+}
+
+/// Converts the flags to options and checks them against the target's extension, which may turn compression on.
+fn checked_options(session: &Session, backup: &BackupArgs) -> Result<BackupOptions, CommandError> {
+    let mut options = BackupOptions {
+        to: backup.to.clone(),
+        prefix: backup.prefix.as_bytes().to_vec(),
+        consistency: backup.consistency.into(),
+        resume: backup.resume,
+        compress: backup.compress,
+        encrypt_to: backup.encrypt_to.clone(),
+        keep: backup.keep,
+        warn_after: backup.warn_after,
+    };
+
+    // These two flags are for a series of backups, so the target cannot be a single file.
+    let needs_directory = backup.keep.is_some() || backup.schedule.is_some();
+    let name_implies_compression = typos::check_extension(&session.ui, &options, needs_directory)?;
+    if name_implies_compression && !options.compress {
+        session.ui.note("note: compressing with zstd, as the file name implies");
+        options.compress = true;
+    }
+    Ok(options)
 }
 
 async fn list(session: &Session, backup: &BackupArgs) -> Result<(), CommandError> {
@@ -154,6 +161,7 @@ async fn list(session: &Session, backup: &BackupArgs) -> Result<(), CommandError
     }
 }
 
+/// Prints, writes or installs a systemd service and a timer that takes the backup at the times in `calendar`.
 fn schedule(
     session: &Session,
     backup: &BackupArgs,

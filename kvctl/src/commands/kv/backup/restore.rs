@@ -85,6 +85,8 @@ pub async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit, Comma
     }
 }
 
+/// Prints the result of a dry run. `preview` compares the backup with the cluster, and is `None` if that is
+/// unreachable.
 fn show(session: &Session, verified: &VerifiedBackup, preview: Option<&RestorePreview>) -> Result<(), CommandError> {
     let VerifiedBackup { location: file, head, end, selection } = verified;
     if session.is_machine_readable() {
