@@ -39,7 +39,8 @@ use crate::exit_code::Exit;
 #[must_use]
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    // Building the parser would be most of the start-up time of a job's helper processes.
+    // `__guard` and `__sweep` are helper processes of a `kvctl lock` job. They bypass the parser, because building it
+    // would be most of their start-up time.
     match arguments.as_slice() {
         [_, command] if command == "__guard" => return invocation::run_guard(),
         [_, command, job] if command == "__sweep" => {
@@ -57,6 +58,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
     };
     let code = invocation::run(cli);
+    // If SIGTERM or SIGHUP stopped the command, the process dies of it here, after all cleanup.
     data::job::signals::raise_deferred();
     code
 }

@@ -85,34 +85,45 @@ impl DrillPhases {
     }
 }
 
+/// Summarises the samples of the phase `from..to`. They must be sorted by completion time.
 fn compute_phase_stats(samples: &[RequestSample], from: Duration, to: Duration) -> PhaseStats {
-    let mut phase = PhaseStats { requests: samples.len(), ..PhaseStats::default() };
-    let mut latencies = Vec::new();
-    let mut last_success = from;
-    let mut longest_stall = Duration::ZERO;
+    let mut phase = PhaseStats {
+        requests: samples.len(),
+        p99_millis: millis(p99_of_successes(samples)),
+        silence_millis: millis(longest_stall(samples, from, to)),
+        ..PhaseStats::default()
+    };
     for sample in samples {
+        let Some(kind) = &sample.failure else { continue };
         let went_to_faulted_node = sample.hit;
-        match &sample.failure {
-            Some(kind) => {
-                let failed = if went_to_faulted_node { &mut phase.failed_at_hit } else { &mut phase.failed_elsewhere };
-                *failed.entry(kind.clone()).or_default() += 1;
-            }
-            None => {
-                latencies.push(sample.took);
-                if !went_to_faulted_node {
-                    longest_stall = longest_stall.max(sample.at.saturating_sub(last_success));
-                    last_success = sample.at;
-                }
-            }
-        }
+        let failures = if went_to_faulted_node { &mut phase.failed_at_hit } else { &mut phase.failed_elsewhere };
+        *failures.entry(kind.clone()).or_default() += 1;
     }
+    phase
+}
 
+/// Returns the p99 latency of the successful requests, or zero if there are none.
+fn p99_of_successes(samples: &[RequestSample]) -> Duration {
+    let successes = samples.iter().filter(|sample| sample.failure.is_none());
+    let mut latencies: Vec<Duration> = successes.map(|sample| sample.took).collect();
     latencies.sort();
     let p99_index = (latencies.len() * 99).div_ceil(100).saturating_sub(1);
-    phase.p99_millis = millis(latencies.get(p99_index).copied().unwrap_or_default());
+    latencies.get(p99_index).copied().unwrap_or_default()
+}
+
+/// Returns the longest time within `from..to` in which no request to an unaffected node succeeded.
+fn longest_stall(samples: &[RequestSample], from: Duration, to: Duration) -> Duration {
+    let mut last_success = from;
+    let mut longest = Duration::ZERO;
+    for sample in samples {
+        let went_to_unaffected_node = !sample.hit;
+        if went_to_unaffected_node && sample.failure.is_none() {
+            longest = longest.max(sample.at.saturating_sub(last_success));
+            last_success = sample.at;
+        }
+    }
     // A stall may last until the end of the phase, where no success closes it.
-    phase.silence_millis = millis(longest_stall.max(to.saturating_sub(last_success)));
-    phase
+    longest.max(to.saturating_sub(last_success))
 }
 
 fn millis(duration: Duration) -> f64 {

@@ -5,7 +5,7 @@
 
 use serde::Serialize;
 
-use super::phases::{DrillPhases, DrillTimeline};
+use super::phases::{DrillPhases, DrillTimeline, PhaseStats};
 
 /// Longest tolerated stall, in milliseconds. Detecting a dead node can take this long on a busy machine.
 const MAX_STALL_MILLIS: f64 = 2000.0;
@@ -56,26 +56,30 @@ pub fn evaluate(
     }
 
     // Each client may have had one forwarded write in flight when the fault began. None is excused afterwards.
-    let judged_phases = [("during the fault", &phases.during, clients), ("after the fault", &phases.after, 0)];
-    for (when, phase, excused_writes) in judged_phases {
-        let is_excused = |kind: &str, count: usize| kind == UNCONFIRMED_WRITE && count <= excused_writes;
-        let noticed = phase.failed_elsewhere.iter().filter(|(kind, count)| !is_excused(kind, **count));
-        let kinds: Vec<String> = noticed.map(|(kind, count)| format!("{count} {kind}")).collect();
-        if !kinds.is_empty() {
-            findings
-                .push((DrillVerdict::Noticed, format!("requests to other nodes failed {when}: {}", kinds.join(", "))));
-        }
-        if phase.silence_millis > MAX_STALL_MILLIS {
-            let seconds = phase.silence_millis / 1e3;
-            findings.push((
-                DrillVerdict::Noticed,
-                format!("no request to other nodes succeeded for {seconds:.1} s {when}"),
-            ));
-        }
-    }
+    let mut disruptions = describe_disruptions(&phases.during, "during the fault", clients);
+    disruptions.extend(describe_disruptions(&phases.after, "after the fault", 0));
+    findings.extend(disruptions.into_iter().map(|reason| (DrillVerdict::Noticed, reason)));
 
     let verdict = findings.first().map_or(DrillVerdict::Survived, |(verdict, _)| *verdict);
     (verdict, findings.into_iter().map(|(_, reason)| reason).collect())
+}
+
+/// Describes the failures and the stall that clients of healthy nodes saw in a phase. Unconfirmed writes are left out
+/// if there are at most `excused_writes` of them.
+fn describe_disruptions(phase: &PhaseStats, when: &str, excused_writes: usize) -> Vec<String> {
+    let is_excused = |kind: &str, count: usize| kind == UNCONFIRMED_WRITE && count <= excused_writes;
+    let unexcused = phase.failed_elsewhere.iter().filter(|(kind, count)| !is_excused(kind, **count));
+    let failures: Vec<String> = unexcused.map(|(kind, count)| format!("{count} {kind}")).collect();
+
+    let mut reasons = Vec::new();
+    if !failures.is_empty() {
+        reasons.push(format!("requests to other nodes failed {when}: {}", failures.join(", ")));
+    }
+    if phase.silence_millis > MAX_STALL_MILLIS {
+        let seconds = phase.silence_millis / 1e3;
+        reasons.push(format!("no request to other nodes succeeded for {seconds:.1} s {when}"));
+    }
+    reasons
 }
 
 // Names of release 0.3.0.
@@ -86,7 +90,6 @@ pub use self::{DrillVerdict as Verdict, UNCONFIRMED_WRITE as UNCONFIRMED, evalua
 mod tests {
     use std::time::Duration;
 
-    use super::super::phases::PhaseStats;
     use super::*;
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! Waiting happens outside the command, so that it plans from the state that the previous holder has left.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvnode_runtime::clock;
 
@@ -29,40 +29,65 @@ pub(super) async fn run(
             .map_err(|error| hint_if_contended(error, "to wait for the lock, add --lock-timeout 10m"));
     };
 
-    let began = clock::monotonic_now();
-    let waited = || clock::monotonic_now().duration_since(began);
-    let remaining = || timeout.saturating_sub(waited());
-    let pause = || clock::sleep(poll_interval(waited()).min(remaining()));
-
-    let mut announced = None;
+    let mut wait = LockWait { began: clock::monotonic_now(), timeout, announced_holder: None };
     loop {
-        while let Some(holder) = dispatch::find_lock_holder(session, cluster).await {
-            if remaining().is_zero() {
-                if holder.is_lease {
-                    // The holder has only the nodes' maintenance lease, which most commands do not check. They would
-                    // not fail by themselves, but run in the middle of the holder's rolling restart.
-                    let error = CommandError::new(Exit::Refused, holder.description).hint("nothing was changed");
-                    return Err(error.hint(TIMEOUT_HINT));
-                }
-                break;
-            }
-            if announced.as_ref() != Some(&holder) {
-                session.ui.note(format!("waiting for the lock: {}", holder.description));
-                announced = Some(holder);
-            }
-            pause().await;
-        }
+        wait.until_free_or_timed_out(session, cluster).await?;
 
         let result = Box::pin(command()).await;
         let is_contended = was_blocked_by_holder(session, cluster, &result).await;
-        let should_retry = is_contended && !remaining().is_zero() && !session.interruption.is_requested();
+        let should_retry = is_contended && !wait.remaining().is_zero() && !session.interruption.is_requested();
         if !should_retry {
             return result.map_err(|error| hint_if_contended(error, TIMEOUT_HINT));
         }
 
         // The command may have switched Ctrl-C to a graceful stop, which this loop would not notice.
         session.interruption.end_at_once();
-        pause().await;
+        wait.pause().await;
+    }
+}
+
+/// The wait for the lock, across all attempts of a command.
+struct LockWait {
+    began: Instant,
+    timeout: Duration,
+    /// The description of the holder that was last printed.
+    announced_holder: Option<String>,
+}
+
+impl LockWait {
+    /// Polls the lock and announces each new holder. A timeout is an error only if the holder has just a lease.
+    async fn until_free_or_timed_out(&mut self, session: &Session, cluster: &Target) -> Result<(), CommandError> {
+        while let Some(holder) = dispatch::find_lock_holder(session, cluster).await {
+            let has_timed_out = self.remaining().is_zero();
+            if has_timed_out && holder.is_lease {
+                // The holder has only the nodes' maintenance lease, which most commands do not check. They would not
+                // fail by themselves, but run in the middle of the holder's rolling restart.
+                let error = CommandError::new(Exit::Refused, holder.description).hint("nothing was changed");
+                return Err(error.hint(TIMEOUT_HINT));
+            }
+            if has_timed_out {
+                break;
+            }
+
+            if self.announced_holder.as_ref() != Some(&holder.description) {
+                session.ui.note(format!("waiting for the lock: {}", holder.description));
+                self.announced_holder = Some(holder.description);
+            }
+            self.pause().await;
+        }
+        Ok(())
+    }
+
+    fn waited(&self) -> Duration {
+        clock::monotonic_now().duration_since(self.began)
+    }
+
+    fn remaining(&self) -> Duration {
+        self.timeout.saturating_sub(self.waited())
+    }
+
+    async fn pause(&self) {
+        clock::sleep(poll_interval(self.waited()).min(self.remaining())).await;
     }
 }
 

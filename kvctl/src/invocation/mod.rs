@@ -17,6 +17,7 @@ use crate::commands;
 use crate::commands::properties::{CommandProperties, ConnectionFlags};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::interruption::Interruption;
 use crate::session::Session;
 use crate::settings::{Environment, Settings};
 use crate::ui;
@@ -35,6 +36,7 @@ pub(crate) fn run_guard() -> ExitCode {
     guarded.unwrap_or_else(|error| report(&error)).into()
 }
 
+/// Resolves the settings and runs the command. The internal helper commands, `Detach` and `Guard`, need no settings.
 fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
     match &cli.command {
         // `detach` replaces this process with the daemon, and returns only on failure.
@@ -61,14 +63,16 @@ fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
     }
     let interruption = session.interruption.clone();
     signals::supervise(&start_runtime()?, &interruption, move || {
-        // The target is selected in here, where a signal can end kvctl, because reading its specification from a pipe
-        // can block.
-        let result = select_target(&mut session, &cli.command).and_then(|target| {
-            run_until_aborted(&session, target.as_ref(), &cli.command)
-                .map_err(|error| complete_error(&session, target.as_ref(), error))
-        });
-        result.unwrap_or_else(|error| report(&error))
+        select_target_and_run(&mut session, &cli.command).unwrap_or_else(|error| report(&error))
     })
+}
+
+/// The work of the command's thread. The target is selected here, where a signal can end kvctl, because reading its
+/// specification from a pipe can block.
+fn select_target_and_run(session: &mut Session, command: &Command) -> Result<Exit, CommandError> {
+    let target = select_target(session, command)?;
+    let result = run_until_aborted(session, target.as_ref(), command);
+    result.map_err(|error| complete_error(session, target.as_ref(), error))
 }
 
 fn select_target(session: &mut Session, command: &Command) -> Result<Option<Target>, CommandError> {
@@ -79,8 +83,9 @@ fn select_target(session: &mut Session, command: &Command) -> Result<Option<Targ
 fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Command) -> Result<Exit, CommandError> {
     let interruption = &session.interruption;
     let properties = CommandProperties::of(command);
-    let shows_idle_notice = session.settings.terminal && !session.settings.quiet && !properties.may_be_silent;
     warn_of_unused_connection_flags(session, properties.connection_flags);
+
+    let shows_idle_notice = session.settings.terminal && !session.settings.quiet && !properties.may_be_silent;
     let target_to_lock = if properties.effect.takes_lock() { target } else { None };
     let run = async || commands::run_on(session, target, command).await;
 
@@ -94,7 +99,7 @@ fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Comma
         };
         tokio::select! {
             biased;
-            () = aborted => if interruption.is_quiet() { Ok(Exit::Interrupted) } else { Err(interruption.abort_error()) },
+            () = aborted => result_of_abort(interruption),
             done = Box::pin(lock_wait::run(session, target_to_lock, run)) => done,
             never = ui::idle_notice::show_when_idle(), if shows_idle_notice => match never {},
             never = acknowledge_interruption(session), if session.settings.terminal => match never {},
@@ -102,6 +107,11 @@ fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Comma
     });
     ui::idle_notice::clear();
     result
+}
+
+/// Returns the result of an aborted command: an error to print, unless the command ends quietly.
+fn result_of_abort(interruption: &Interruption) -> Result<Exit, CommandError> {
+    if interruption.is_quiet() { Ok(Exit::Interrupted) } else { Err(interruption.abort_error()) }
 }
 
 /// Answers Ctrl-C for a command that first finishes what it has started.

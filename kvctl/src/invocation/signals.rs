@@ -31,7 +31,7 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The usual stack size of a main thread.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 
-/// Runs `command` until it returns, or until it has had its time to stop.
+/// Runs `command` until it returns, or abandons it if it does not stop in time after a signal.
 ///
 /// # Errors
 /// The handlers or the thread cannot be set up. The command has not started.
@@ -66,14 +66,18 @@ pub(super) fn supervise(
         Exit::Interrupted
     };
 
-    match requests.last {
-        // A supervisor that sent SIGTERM or SIGHUP expects the process to die of that signal, so `defer` has it raised
-        // again just before kvctl exits. The exit code is the fallback if that fails.
+    Ok(prepare_exit(exit, requests.last))
+}
+
+/// Returns the exit code. A supervisor that stopped the command with SIGTERM or SIGHUP expects the process to die of
+/// that signal, so it is scheduled to be raised again just before kvctl exits. The code is then only a fallback.
+fn prepare_exit(exit: Exit, last_request: Option<StopRequest>) -> ExitCode {
+    match last_request {
         Some(StopRequest { signal, .. }) if exit == Exit::Interrupted && signal != Signal::SIGINT => {
             signals::defer(signal);
-            Ok(ExitCode::from(SIGNAL_EXIT_BASE + signal as u8))
+            ExitCode::from(SIGNAL_EXIT_BASE + signal as u8)
         }
-        _ => Ok(exit.into()),
+        _ => exit.into(),
     }
 }
 

@@ -16,20 +16,14 @@ const MANIFEST_FILE: &str = ".kvctl-files";
 /// Maximum size of the manifest, and of a file that is read for comparison.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
-/// Writes `(path, text)` pairs into a private directory.
+/// Writes `(path, text)` pairs into a private directory, and lists the paths in a manifest for the next extraction.
 ///
 /// # Errors
 /// The directory cannot be written, or is accessible to other users.
 pub fn write(dir: &Path, texts: &[(&str, &str)]) -> Result<(), Error> {
     ClusterDir::ensure_dir(dir)?;
     let manifest = dir.join(MANIFEST_FILE);
-    let old_manifest = read_bounded(&manifest, MAX_FILE_BYTES)?.unwrap_or_default();
-    let old_manifest = String::from_utf8_lossy(&old_manifest);
-    let is_still_embedded = |old_path: &str| texts.iter().any(|(path, _)| *path == old_path);
-    let old_paths = old_manifest.lines().filter(|line| is_safe_relative_path(line));
-    for obsolete in old_paths.filter(|path| !is_still_embedded(path)) {
-        remove(&dir.join(obsolete))?;
-    }
+    remove_obsolete(dir, &manifest, texts)?;
 
     for (path, text) in texts {
         let path = dir.join(path);
@@ -41,6 +35,18 @@ pub fn write(dir: &Path, texts: &[(&str, &str)]) -> Result<(), Error> {
 
     let names: String = texts.iter().map(|(path, _)| format!("{path}\n")).collect();
     write_if_changed(&manifest, &names)
+}
+
+/// Removes the files that the manifest of the last extraction lists, but `texts` does not.
+fn remove_obsolete(dir: &Path, manifest: &Path, texts: &[(&str, &str)]) -> Result<(), Error> {
+    let old_manifest = read_bounded(manifest, MAX_FILE_BYTES)?.unwrap_or_default();
+    let old_manifest = String::from_utf8_lossy(&old_manifest);
+    let is_still_embedded = |old_path: &str| texts.iter().any(|(path, _)| *path == old_path);
+    let old_paths = old_manifest.lines().filter(|line| is_safe_relative_path(line));
+    for obsolete in old_paths.filter(|path| !is_still_embedded(path)) {
+        remove(&dir.join(obsolete))?;
+    }
+    Ok(())
 }
 
 /// Writes a private file, unless it already has this content.

@@ -163,6 +163,7 @@ struct ToolProcess {
 }
 
 impl ToolProcess {
+    /// Starts the tool in its own process group. `stop` sends the signal that ends it, on request or on drop.
     fn spawn(
         command: Command,
         stdout: Stdio,

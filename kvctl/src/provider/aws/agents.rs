@@ -155,6 +155,7 @@ impl SsmAgents<'_> {
     }
 
     /// Fetches the rest of a request script's output, and parses the node's responses and its clock offset from it.
+    /// `output_id` names the full output on the instance, and `sent_micros` is the local time when the script was sent.
     async fn fetch_report(
         &self,
         node: &NodeName,
@@ -175,20 +176,24 @@ impl SsmAgents<'_> {
         first_output: &str,
         output_id: &str,
     ) -> Result<String, AgentError> {
-        let (size, first_chunk) = remote_command::parse_first_chunk(first_output)?;
-        let mut text = first_chunk.to_owned();
-        while text.len() < size {
-            let source = remote_command::next_chunk_script(self.clients.region(), output_id, text.len());
-            let script =
-                SsmScript { text: &source, purpose: "kvctl: more of an answer", limit: QUERY_TIMEOUT, changes: false };
+        let (total_bytes, first_chunk) = remote_command::parse_first_chunk(first_output)?;
+        let mut assembled = first_chunk.to_owned();
+        while assembled.len() < total_bytes {
+            let script_text = remote_command::next_chunk_script(self.clients.region(), output_id, assembled.len());
+            let script = SsmScript {
+                text: &script_text,
+                purpose: "kvctl: more of an answer",
+                limit: QUERY_TIMEOUT,
+                changes: false,
+            };
             let output = self.run_on(node, script).await?;
             let chunk = output.trim();
-            if chunk.is_empty() || text.len() + chunk.len() > size {
+            if chunk.is_empty() || assembled.len() + chunk.len() > total_bytes {
                 return Err(ScriptOutputError::Garbled.into());
             }
-            text.push_str(chunk);
+            assembled.push_str(chunk);
         }
-        Ok(text)
+        Ok(assembled)
     }
 
     /// Runs a script that restarts a node.

@@ -14,7 +14,7 @@ use infra::provider::{CloudFailure, FailureClass};
 use infra::resource::{DesiredResource, Kind};
 use infra::topology::NodeName;
 
-use super::agents::{AgentError, SsmAgents};
+use super::agents::{AgentError, AgentReport, SsmAgents};
 use super::clock::RunClock;
 use super::remote_command::{AgentRequest, ChangedCredentials};
 use crate::provider::nodes::credentials::NodeMetrics;
@@ -136,17 +136,13 @@ impl<'a> InstanceList<'a> {
         reload_outcomes(self.with_agent_retries(&nodes, reload).await)
     }
 
-    /// Fetches the credential metrics of every node.
+    /// Fetches every node's metrics, which show the credentials that it has loaded.
     pub(crate) async fn fetch_metrics(&self) -> NodeMetrics {
         let agents = self.agents();
         let request = [AgentRequest::get("/metrics")];
         let mut metrics = NodeMetrics::new();
         for (node, report) in agents.send_requests(self.ids.keys(), &request, "kvctl: loaded credentials").await {
-            let text = report.map_err(|error| error.to_string()).and_then(|report| match report.responses.first() {
-                Some(response) if response.status == 200 => Ok(response.text()),
-                Some(response) => Err(response.text()),
-                None => Err("the instance sent no response".to_owned()),
-            });
+            let text = report.map_err(|error| error.to_string()).and_then(|report| metrics_text(&report));
             metrics.insert(node, text);
         }
         // The requests have left a temporary token on each instance.
@@ -278,6 +274,15 @@ pub(super) fn instance_ids(observed: &ObservedCluster, network: &Network) -> Ins
         instances.find(|found| found.role() == Some(node.as_str())).map(|found| found.id.clone())
     };
     network.nodes().iter().map(|node| (node.name.clone(), instance(&node.name))).collect()
+}
+
+/// Returns the body of the response to `/metrics`, or the reason why the request failed.
+fn metrics_text(report: &AgentReport) -> Result<String, String> {
+    match report.responses.first() {
+        Some(response) if response.status == 200 => Ok(response.text()),
+        Some(response) => Err(response.text()),
+        None => Err("the instance sent no response".to_owned()),
+    }
 }
 
 // Names of release 0.3.0.

@@ -78,10 +78,10 @@ pub fn first_tokens_file(dir: &ClusterDir) -> Result<PathBuf, state::Error> {
     if parts.len() == 1 {
         return Ok(path);
     }
-    let first = dir.root().join("tokens.first");
 
-    write_private(&first, parts[0].as_bytes())?;
-    Ok(first)
+    let first_part_file = dir.root().join("tokens.first");
+    write_private(&first_part_file, parts[0].as_bytes())?;
+    Ok(first_part_file)
 }
 
 /// Returns the local file of a parameter, given its path relative to the cluster, or `None` for an unknown parameter.
@@ -108,6 +108,7 @@ pub fn secret_file(dir: &ClusterDir, parameter: &str) -> Option<PathBuf> {
 /// The file cannot be read.
 pub fn hash_file(path: &Path) -> Result<String, HashFileError> {
     let failed = |source| HashFileError { path: path.to_owned(), source };
+    // The upload rejects a longer file, so the rest need not be hashed.
     let mut file = File::open(path).map_err(failed)?.take(MAX_ARTIFACT_BYTES);
     let mut hash = Sha256::new();
     let mut block = vec![0; READ_BLOCK];

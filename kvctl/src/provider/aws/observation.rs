@@ -36,23 +36,32 @@ pub(super) fn node_observations(
         let report =
             result.map_err(|error| error.to_string()).and_then(|report| parse_node_report(&report, all_have_ntp));
         let instance = instances.get(&name).and_then(Option::as_ref);
-        let observation = match (report, target_states) {
-            (Err(why), _) => NodeObservation::Silent { why },
-            (Ok(_), Err(failure)) => {
-                NodeObservation::Silent { why: format!("cannot read the load balancer's state: {failure}") }
-            }
-            (Ok(report), Ok(target_states)) => {
-                // A cluster without a load balancer has no target states.
-                let balancer = target_states.as_ref().map(|states| {
-                    let registered = instance.and_then(|instance| states.get(instance));
-                    registered.cloned().unwrap_or(TargetState::Out)
-                });
-                NodeObservation::Answers(Box::new(RollNodeReport { balancer, ..report }))
-            }
+        let observation = match report {
+            Ok(report) => with_target_state(report, instance, target_states),
+            Err(why) => NodeObservation::Silent { why },
         };
         observations.insert(name, observation);
     }
     observations
+}
+
+/// Completes a node's report with the state of its instance in the load balancer, if the cluster has one.
+fn with_target_state(
+    report: RollNodeReport,
+    instance: Option<&String>,
+    target_states: &Result<TargetStates, CloudFailure>,
+) -> NodeObservation {
+    let balancer = match target_states {
+        Ok(None) => None,
+        Ok(Some(states)) => {
+            let registered = instance.and_then(|instance| states.get(instance));
+            Some(registered.cloned().unwrap_or(TargetState::Out))
+        }
+        Err(failure) => {
+            return NodeObservation::Silent { why: format!("cannot read the load balancer's state: {failure}") };
+        }
+    };
+    NodeObservation::Answers(Box::new(RollNodeReport { balancer, ..report }))
 }
 
 /// Parses the responses to `/v1/cluster`, `/readyz?verbose` and `/metrics`.

@@ -4,7 +4,7 @@
 //! arguments, which other local users could read. A tunnel closes when it is dropped.
 
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -79,13 +79,8 @@ impl SessionManagerPlugin {
         let path = search_path.iter().map(|dir| dir.join(NAME)).find(|path| path.is_file());
         let path = path.ok_or(Error::Missing)?;
 
-        let mut command = Command::new(&path);
-        command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);
-        let output = clock::until(clock::monotonic_now() + VERSION_TIMEOUT, command.output())
-            .await
-            .unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into()))
-            .map_err(|source| Error::Unusable { path: path.clone(), source })?;
-        let reported = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        let reported =
+            Self::query_version(&path).await.map_err(|source| Error::Unusable { path: path.clone(), source })?;
         if !is_new_enough(&reported) {
             return Err(Error::TooOld { path, reported });
         }
@@ -93,6 +88,15 @@ impl SessionManagerPlugin {
         let region = region.to_owned();
         let profile = profile.unwrap_or_default().to_owned();
         Ok(Self { path, region, profile, endpoint: endpoint.unwrap_or_default().to_owned() })
+    }
+
+    async fn query_version(path: &Path) -> std::io::Result<String> {
+        let mut command = Command::new(path);
+        command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);
+        let output = clock::until(clock::monotonic_now() + VERSION_TIMEOUT, command.output())
+            .await
+            .unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into()))?;
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
     fn command(&self, session: &SsmSession) -> std::process::Command {

@@ -28,6 +28,7 @@ pub(crate) fn updated_list(dir: &ClusterDir, network: &Network) -> Result<Option
 fn derive(dir: &ClusterDir) -> Result<Entry, Error> {
     let path = dir.keyring_file();
     let keyring = secrets::read_text(&path)?.ok_or(Error::Lost { path })?;
+    // The text must match that of `jobs.sh`, whose shell drops trailing line breaks.
     let secret = Sha256::digest(format!("prometheus token\n{}", keyring.trim_end_matches('\n')));
     Ok(Entry {
         role: Role::Metrics,

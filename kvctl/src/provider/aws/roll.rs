@@ -33,6 +33,8 @@ use crate::state::{ClusterDir, secrets};
 const DEREGISTRATION_WAIT: Duration = Duration::from_secs(5);
 /// TTL of probe keys, so that they need no cleanup.
 const PROBE_TTL: &str = "60000ms";
+/// The label of a probe's SSM commands.
+const PROBE_PURPOSE: &str = "kvctl: write and read";
 /// The client token for creating a resource whose creation is idempotent anyway.
 const NO_CLIENT_TOKEN: &str = "";
 
@@ -68,6 +70,10 @@ fn check_status(node: &NodeName, response: &AgentResponse) -> Result<(), ActionE
         200..300 => Ok(()),
         _ => Err(ActionError { reason: format!("{node}: {}", observation::error_message(response)) }),
     }
+}
+
+fn probe_path(writer: &NodeName) -> String {
+    format!("/v1/kv/kvctl.probe/{writer}?consistency=quorum")
 }
 
 impl AwsRollDriver {
@@ -113,22 +119,29 @@ impl AwsRollDriver {
         candidates.sort_by_key(|(epoch, ..)| std::cmp::Reverse(*epoch));
         for (epoch, epoch_hash, node) in candidates {
             // A request through SSM is slow, so the last ring is reused while its epoch is unchanged.
-            let cached = self.ring.lock().clone();
-            if let Some((cached_hash, ring)) = cached
-                && cached_hash == epoch_hash
-                && ring.epoch == epoch
-            {
+            if let Some(ring) = self.cached_ring(epoch, &epoch_hash) {
                 return Some(ring);
             }
 
-            let requests = [AgentRequest::get("/v1/partitions"), AgentRequest::get("/v1/ring")];
-            let reply = self.agents().send_requests([node], &requests, "kvctl: who holds what").await.remove(node);
-            if let Some(ring) = reply.and_then(Result::ok).and_then(|reply| observation::parse_ring(&reply)) {
+            if let Some(ring) = self.fetch_ring(node).await {
                 *self.ring.lock() = Some((epoch_hash, ring.clone()));
                 return Some(ring);
             }
         }
         None
+    }
+
+    fn cached_ring(&self, epoch: u64, epoch_hash: &str) -> Option<ObservedRing> {
+        let (cached_hash, ring) = self.ring.lock().clone()?;
+        (cached_hash == epoch_hash && ring.epoch == epoch).then_some(ring)
+    }
+
+    /// Returns `None` if the node sends no valid response.
+    async fn fetch_ring(&self, node: &NodeName) -> Option<ObservedRing> {
+        let requests = [AgentRequest::get("/v1/partitions"), AgentRequest::get("/v1/ring")];
+        let reply = self.agents().send_requests([node], &requests, "kvctl: who holds what").await.remove(node);
+        let report = reply?.ok()?;
+        observation::parse_ring(&report)
     }
 
     /// Sends one request to one node and returns the response, whatever its status.
@@ -138,14 +151,10 @@ impl AwsRollDriver {
         request: AgentRequest,
         purpose: &str,
     ) -> Result<AgentResponse, ActionError> {
-        let reported = self
-            .agents()
-            .send_requests([node], &[request], purpose)
-            .await
-            .remove(node)
-            .unwrap_or(Err(AgentError::NoInstance));
-        let response = reported.map_err(|error| ActionError::because(node.as_str(), &error))?.responses.pop();
-        response.ok_or_else(|| ActionError { reason: format!("{node} sent no response") })
+        let mut results = self.agents().send_requests([node], &[request], purpose).await;
+        let result = results.remove(node).unwrap_or(Err(AgentError::NoInstance));
+        let mut report = result.map_err(|error| ActionError::because(node.as_str(), &error))?;
+        report.responses.pop().ok_or_else(|| ActionError { reason: format!("{node} sent no response") })
     }
 
     /// Takes the node out of the load balancer, if there is one, and then requests its drain.
@@ -157,6 +166,7 @@ impl AwsRollDriver {
                     let time_scale = self.cluster.haste;
                     RunClock::start(time_scale).sleep(DEREGISTRATION_WAIT).await;
                 }
+                // The node is already out of the load balancer.
                 Err(failure) if failure.class == FailureClass::Gone => {}
                 Err(failure) => {
                     return Err(ActionError::because("the load balancer is still sending it requests", &failure));
@@ -219,7 +229,9 @@ impl AwsRollDriver {
         Some((resource.clone(), ids))
     }
 
+    /// Restarts a node with the roll's change (`New`), or with the state saved on its instance (`Old`).
     async fn restart(&self, node: &NodeName, side: ChangeSide) -> Result<(), ActionError> {
+        // The instance fetches a new binary and certificate from AWS, so they must be there first.
         if side == ChangeSide::New {
             self.upload_binary()
                 .await
@@ -228,6 +240,7 @@ impl AwsRollDriver {
                 self.renew_certificate(node).await?;
             }
         }
+
         let operation = self.operation.lock().clone();
         let region = self.cluster.network.region();
         let roll_back = side == ChangeSide::Old;
@@ -266,32 +279,40 @@ impl AwsRollDriver {
     }
 
     /// Each of these nodes writes a key of its own, then each reads what all have written.
-    async fn probe(&self, through: &[String]) -> Result<(), ActionError> {
-        let nodes: Vec<&NodeName> = through.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?;
-        let purpose = "kvctl: write and read";
+    async fn probe(&self, node_names: &[String]) -> Result<(), ActionError> {
+        let nodes: Vec<&NodeName> = node_names.iter().map(|name| self.node(name)).collect::<Result<_, _>>()?;
         // The value is new each time, so that a key left by an earlier probe cannot pass for this one.
         let value = format!("{:x}", clock::wall_micros());
-        let path = |node: &NodeName| format!("/v1/kv/kvctl.probe/{node}?consistency=quorum");
 
+        self.write_probe_keys(&nodes, &value).await?;
+        self.read_probe_keys(&nodes, &value).await
+    }
+
+    /// Has each node write its name and `value` to its own probe key.
+    async fn write_probe_keys(&self, nodes: &[&NodeName], value: &str) -> Result<(), ActionError> {
         let writes = nodes.iter().map(|node| {
             let body = format!("{node} {value}").into_bytes();
-            self.request(node, AgentRequest::put(format!("{}&ttl={PROBE_TTL}", path(node)), body), purpose)
+            self.request(node, AgentRequest::put(format!("{}&ttl={PROBE_TTL}", probe_path(node)), body), PROBE_PURPOSE)
         });
         for (node, written) in nodes.iter().zip(join_all(writes).await) {
             check_status(node, &written?)?;
         }
+        Ok(())
+    }
 
-        let reads: Vec<AgentRequest> = nodes.iter().map(|node| AgentRequest::get(path(node))).collect();
-        for (reader, reported) in self.agents().send_requests(nodes.iter().copied(), &reads, purpose).await {
-            let reported = reported.map_err(|error| ActionError::because(reader.as_str(), &error))?;
-            for (writer, response) in nodes.iter().zip(&reported.responses) {
-                let read = match response.status {
+    /// Reads every node's probe key through every node. Each key must hold its writer's name and `value`.
+    async fn read_probe_keys(&self, nodes: &[&NodeName], value: &str) -> Result<(), ActionError> {
+        let reads: Vec<AgentRequest> = nodes.iter().map(|node| AgentRequest::get(probe_path(node))).collect();
+        for (reader, report) in self.agents().send_requests(nodes.iter().copied(), &reads, PROBE_PURPOSE).await {
+            let report = report.map_err(|error| ActionError::because(reader.as_str(), &error))?;
+            for (writer, response) in nodes.iter().zip(&report.responses) {
+                let mismatch = match response.status {
                     200 if response.text() == format!("{writer} {value}") => continue,
                     200 => "something else".to_owned(),
                     _ => observation::error_message(response),
                 };
                 return Err(ActionError {
-                    reason: format!("{reader} could not read back what {writer} wrote: {read}"),
+                    reason: format!("{reader} could not read back what {writer} wrote: {mismatch}"),
                 });
             }
         }

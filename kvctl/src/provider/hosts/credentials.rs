@@ -52,10 +52,15 @@ pub async fn deliver(ssh: &Ssh, host: &Host, dir: &ClusterDir) -> Result<bool, E
         ssh.run(host, &remote_command).await?;
     }
     let names = files.each_ref().map(|(name, ..)| *name);
+    install_and_reload(ssh, host, &names).await
+}
+
+/// Renames the staged files into place. Returns whether a node was running, and so was reloaded.
+async fn install_and_reload(ssh: &Ssh, host: &Host, names: &[&str]) -> Result<bool, Error> {
     let remote_command = RemoteCommand {
         what: "reload its credentials",
         script: INSTALL_AND_RELOAD,
-        arguments: &names,
+        arguments: names,
         input: None,
         limit: COMMAND_TIMEOUT,
     };

@@ -119,30 +119,17 @@ impl HostFacts {
     /// microseconds.
     #[must_use]
     pub fn parse(text: &str, sent: u64, received: u64) -> Self {
-        let value = |key: &str| {
-            let of_key = |line: &str| Some(line.strip_prefix(key)?.strip_prefix('=')?.trim().to_owned());
-            text.lines().find_map(of_key).filter(|value| !value.is_empty())
-        };
-        let number = |key: &str| value(key).and_then(|text| text.parse::<u64>().ok());
-        let pid = |key: &str| number(key).and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid > 0);
+        let value = |key: &str| find_value(text, key);
         let digest = |key: &str| value(key).as_deref().and_then(digest_of_path);
 
-        let is_installed = value("unit.LoadState").as_deref() == Some("loaded");
         Self {
             system: value("system").unwrap_or_default(),
             machine: MachinePlatform {
                 processor: value("processor").map(|name| Architecture::named(&name)),
                 glibc: value("libc").and_then(|name| Glibc::parse(name.strip_prefix("glibc ")?)),
             },
-            uptime: number("uptime").map(Duration::from_secs),
-            service: is_installed.then(|| SystemdService {
-                state: value("unit.ActiveState").unwrap_or_default(),
-                enabled: value("unit.UnitFileState").is_some_and(|state| state.starts_with("enabled")),
-                pid: pid("unit.MainPID"),
-                last_pid: pid("unit.ExecMainPID"),
-                restarts: number("unit.NRestarts").and_then(|count| u32::try_from(count).ok()).unwrap_or(0),
-                result: value("unit.Result").unwrap_or_default(),
-            }),
+            uptime: find_number(text, "uptime").map(Duration::from_secs),
+            service: parse_service(text),
             next_program: digest("program.next"),
             running_program: digest("program.now"),
             version: value("version"),
@@ -172,19 +159,47 @@ fn parse_disk(text: &str) -> Option<HostDisk> {
 }
 
 /// Estimates the clock offset from the host's timestamps at the start and end of the script. The script ran between
-/// `sent` and `received`, so the rest of that interval is the uncertainty.
-fn clock_offset(reported: &str, sent: u64, received: u64) -> Option<ClockOffset> {
-    let (start, end) = reported.split_once(' ')?;
-    let parse_micros = |nanos: &str| Some(nanos.parse::<u64>().ok()? / 1000);
-    let host_end = parse_micros(end)?;
-    let run_time = host_end.checked_sub(parse_micros(start)?)?;
+/// the local times `sent_micros` and `received_micros`, so the rest of that interval is the uncertainty.
+fn clock_offset(host_nanos: &str, sent_micros: u64, received_micros: u64) -> Option<ClockOffset> {
+    let (start, end) = host_nanos.split_once(' ')?;
+    let nanos_to_micros = |nanos: &str| Some(nanos.parse::<u64>().ok()? / 1000);
+    let host_end = nanos_to_micros(end)?;
+    let run_time = host_end.checked_sub(nanos_to_micros(start)?)?;
 
-    // By the local clock, the script ended between `earliest_end` and `received`.
-    let earliest_end = sent.checked_add(run_time)?;
-    let slack = received.saturating_sub(earliest_end);
+    // By the local clock, the script ended between `earliest_end` and `received_micros`.
+    let earliest_end = sent_micros.checked_add(run_time)?;
+    let slack = received_micros.saturating_sub(earliest_end);
     let local_end = earliest_end + slack / 2;
     let micros = i64::try_from(i128::from(host_end) - i128::from(local_end)).ok()?;
     Some(ClockOffset { micros, uncertainty: Duration::from_micros(slack.div_ceil(2)) })
+}
+
+/// Returns the value of the first `key=value` line. An empty value counts as absent.
+fn find_value(text: &str, key: &str) -> Option<String> {
+    let value = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))?.trim();
+    if value.is_empty() { None } else { Some(value.to_owned()) }
+}
+
+fn find_number(text: &str, key: &str) -> Option<u64> {
+    find_value(text, key)?.parse().ok()
+}
+
+/// Parses the properties of kvnode's systemd unit. Returns `None` if it is not installed.
+fn parse_service(text: &str) -> Option<SystemdService> {
+    let value = |key: &str| find_value(text, key);
+    let number = |key: &str| u32::try_from(find_number(text, key)?).ok();
+    // systemd reports pid 0 if there is no process.
+    let pid = |key: &str| number(key).filter(|pid| *pid > 0);
+
+    let is_installed = value("unit.LoadState").as_deref() == Some("loaded");
+    is_installed.then(|| SystemdService {
+        state: value("unit.ActiveState").unwrap_or_default(),
+        enabled: value("unit.UnitFileState").is_some_and(|state| state.starts_with("enabled")),
+        pid: pid("unit.MainPID"),
+        last_pid: pid("unit.ExecMainPID"),
+        restarts: number("unit.NRestarts").unwrap_or(0),
+        result: value("unit.Result").unwrap_or_default(),
+    })
 }
 
 // Names of release 0.3.0.

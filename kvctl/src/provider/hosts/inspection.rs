@@ -71,12 +71,14 @@ impl HostInspection {
 }
 
 /// Returns the arguments of `inspect.sh`, the same ones that the Ansible role `host` passes.
+/// An empty value means that the setting is not configured.
 fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 10] {
     let node = &host.node;
     let setup = hosts.setup();
+    // The firewall and the node exporter are installed unless cluster.yaml turns them off.
     let firewall = if setup.firewall.unwrap_or(true) { "firewall" } else { "" };
     let exporter = if setup.node_exporter.unwrap_or(true) { "exporter" } else { "" };
-    let open: Vec<String> =
+    let extra_open_ports: Vec<String> =
         setup.firewall_more_rules.iter().map(|rule| format!("{}/{}", rule.protocol, rule.port)).collect();
     [
         format!("wants=node {firewall} {exporter}"),
@@ -88,7 +90,7 @@ fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 10] {
         format!("own_volume={}", hosts.own_volume(host).map(|own| own.to_string()).unwrap_or_default()),
         format!("data_dir={}", hosts.data_dir(host).unwrap_or_default()),
         format!("scope={}", setup.firewall_scope.unwrap_or_default().word()),
-        format!("open={}", open.join(" ")),
+        format!("open={}", extra_open_ports.join(" ")),
     ]
 }
 

@@ -109,10 +109,12 @@ impl InventoryCluster {
         inventory
     }
 
+    /// Returns a node's provider-independent variables. It joins the cluster through other nodes, its seeds.
     fn variables(&self, dir: &ClusterDir, name: &NodeName, zone: &ZoneName, address: Ipv4Addr) -> Map<String, Value> {
         let files = secrets::node_files(dir, name);
-        let others = self.nodes.iter().filter(|(other, _, _)| other != name).take(MAX_SEEDS);
-        let join: Vec<String> = others.map(|(_, _, address)| format!("{address}:{}", self.ports.peer)).collect();
+        let seeds = self.nodes.iter().filter(|(other, _, _)| other != name).take(MAX_SEEDS);
+        let seed_addresses: Vec<String> =
+            seeds.map(|(_, _, address)| format!("{address}:{}", self.ports.peer)).collect();
         into_json_object(json!({
             "kvstore_cluster": self.cluster,
             "kvstore_node": name.as_str(),
@@ -121,7 +123,7 @@ impl InventoryCluster {
             "kvstore_api_port": self.ports.api,
             "kvstore_peer_port": self.ports.peer,
             "kvstore_gossip_port": self.ports.gossip,
-            "kvstore_join": join,
+            "kvstore_join": seed_addresses,
             "kvstore_replicas": self.replicas,
             "kvstore_partitions": self.partitions,
             "kvstore_ca_file": path_string(secrets::ca_file(dir)),
@@ -150,26 +152,32 @@ fn into_json_object(value: Value) -> Map<String, Value> {
 pub fn from_hosts(dir: &ClusterDir, hosts: &Hosts, state: &HostsState) -> AnsibleInventory {
     InventoryCluster::of(hosts.topology()).inventory(dir, |name| {
         let mut variables = hosts.host(name).map(|host| host_variables(dir, hosts, host)).unwrap_or_default();
-        // The CIDR blocks were validated, so their original text can be passed on.
-        let spec = hosts.draft();
-        variables.extend(into_json_object(json!({
-            "kvstore_client_cidrs": spec.client_cidrs,
-            "kvstore_monitoring_cidrs": spec.monitoring_cidrs,
-            "kvstore_read_token_file": path_string(read_token_file(dir)),
-            "kvstore_settings": super::settings::with_engine(&state.settings, spec.engine),
-        })));
-        if let Some(api) = &spec.api_certificate {
-            variables.insert("kvstore_api_certificate_file".to_owned(), json!(api.cert_file));
-            variables.insert("kvstore_api_key_file".to_owned(), json!(api.key_file));
-        }
-        if let Some(digest) = &state.program {
-            variables.extend(into_json_object(json!({
-                "kvstore_program_file": path_string(stored_binary_path(dir, digest)),
-                "kvstore_program_sha256": digest,
-            })));
-        }
+        variables.extend(cluster_variables(dir, hosts, state));
         variables
     })
+}
+
+/// Returns the variables that are the same for all hosts.
+fn cluster_variables(dir: &ClusterDir, hosts: &Hosts, state: &HostsState) -> Map<String, Value> {
+    // The CIDR blocks were validated, so their original text can be passed on.
+    let spec = hosts.draft();
+    let mut variables = into_json_object(json!({
+        "kvstore_client_cidrs": spec.client_cidrs,
+        "kvstore_monitoring_cidrs": spec.monitoring_cidrs,
+        "kvstore_read_token_file": path_string(read_token_file(dir)),
+        "kvstore_settings": super::settings::with_engine(&state.settings, spec.engine),
+    }));
+    if let Some(api) = &spec.api_certificate {
+        variables.insert("kvstore_api_certificate_file".to_owned(), json!(api.cert_file));
+        variables.insert("kvstore_api_key_file".to_owned(), json!(api.key_file));
+    }
+    if let Some(digest) = &state.program {
+        variables.extend(into_json_object(json!({
+            "kvstore_program_file": path_string(stored_binary_path(dir, digest)),
+            "kvstore_program_sha256": digest,
+        })));
+    }
+    variables
 }
 
 fn host_variables(dir: &ClusterDir, hosts: &Hosts, host: &Host) -> Map<String, Value> {

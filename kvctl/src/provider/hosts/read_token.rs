@@ -26,9 +26,11 @@ pub fn ensure(dir: &ClusterDir) -> Result<(), Error> {
     let path = read_token_file(dir);
     check_private(&path, 0o600)?;
     let mut entries = secrets::read_tokens(dir)?;
+    // The token is usable only if its secret is in the file and its hash is in the list that nodes load.
     if path.exists() && entries.iter().any(|entry| entry.name == NAME) {
         return Ok(());
     }
+
     let token = secrets::new_token(Role::Read)?;
     write_private(&path, format!("{}\n", token.secret_text()).as_bytes())?;
     entries.retain(|entry| entry.name != NAME);

@@ -110,15 +110,19 @@ impl HostsRollDriver {
         self.save_state(side).map_err(|error| ActionError::because("cannot save the cluster's binary", &error))?;
         self.switch_certificate(host, side, &rollback).await?;
 
-        let changed = service::switch_and_restart(&self.ssh, host, &self.dir, &start_config).await;
-        changed.map_err(|error| ActionError::because(&format!("{name} was not restarted"), &error))?;
+        let restarted = service::switch_and_restart(&self.ssh, host, &self.dir, &start_config).await;
+        restarted.map_err(|error| ActionError::because(&format!("{name} was not restarted"), &error))?;
 
-        // A timeout is no error here: the roll checks the node next, and applies the operator's own timeout.
+        self.wait_for_response(name).await;
+        Ok(())
+    }
+
+    /// A timeout is no error here: the roll checks the node next, and applies the operator's own timeout.
+    async fn wait_for_response(&self, name: &NodeName) {
         let deadline = clock::monotonic_now() + START_TIMEOUT;
         while clock::monotonic_now() < deadline && !self.nodes.answers(name).await {
             clock::sleep(POLL).await;
         }
-        Ok(())
     }
 
     /// Returns a node's rollback record for this operation, and saves it on the first call.
@@ -152,8 +156,9 @@ impl HostsRollDriver {
                 None => previous.program.clone(),
             },
             configuration: match &self.settings {
-                Some(given) => {
-                    settings::merge(&previous.configuration, &settings::with_engine(given, self.hosts.draft().engine))
+                Some(new_settings) => {
+                    let storage_engine = self.hosts.draft().engine;
+                    settings::merge(&previous.configuration, &settings::with_engine(new_settings, storage_engine))
                 }
                 None => previous.configuration.clone(),
             },
@@ -161,6 +166,7 @@ impl HostsRollDriver {
     }
 
     /// Issues a new certificate or restores the old one, if the roll changes certificates.
+    /// Only such a roll saves `rollback.identity`. The certificate is written locally, then delivered to the host.
     async fn switch_certificate(
         &self,
         host: &Host,
@@ -171,12 +177,13 @@ impl HostsRollDriver {
         let name = &host.node.name;
         let written = match side {
             ChangeSide::Old => old_certificate.write(&self.dir, name).map_err(secrets::Error::from),
-            ChangeSide::New => secrets::renew_planned(
-                &self.dir,
-                &CertificatePlan::of_topology(self.hosts.topology()).only(|other| other == name),
-            ),
+            ChangeSide::New => {
+                let plan = CertificatePlan::of_topology(self.hosts.topology()).only(|other| other == name);
+                secrets::renew_planned(&self.dir, &plan)
+            }
         };
         written.map_err(|error| ActionError::because(&format!("cannot write the certificate of {name}"), &error))?;
+
         let delivered = credentials::deliver(&self.ssh, host, &self.dir).await;
         delivered.map(drop).map_err(|error| ActionError::because("cannot deliver the certificate", &error))
     }

@@ -100,9 +100,11 @@ pub(super) async fn switch_and_restart(
     dir: &ClusterDir,
     start_config: &HostStartConfig,
 ) -> Result<(), Error> {
+    // The script reads the configuration from standard input, which `RemoteCommand` takes from a local file.
     let file = dir.node_dir(&host.node.name).join("kvnode.toml");
     ClusterDir::ensure_dir(&dir.node_dir(&host.node.name))?;
     write_private(&file, start_config.configuration.as_bytes()).map_err(crate::state::Error::from)?;
+
     let arguments = [start_config.program.as_str()];
     let remote_command = RemoteCommand {
         what: "restart kvnode",

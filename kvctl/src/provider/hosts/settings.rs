@@ -77,15 +77,18 @@ pub fn with_engine(settings: &SharedSettings, engine: StorageEngine) -> SharedSe
 /// Replaces the shared settings in a host's configuration, in the format that the playbook writes.
 #[must_use]
 pub fn merge(configuration: &str, settings: &SharedSettings) -> String {
-    let is_shared = |line: &&str| {
-        let name = line.split(" =").next().unwrap_or_default();
-        SETTINGS.iter().any(|(known, _)| *known == name) && !PER_NODE_SETTINGS.contains(&name)
-    };
-    let mut lines: Vec<String> = configuration.lines().filter(|line| !is_shared(line)).map(str::to_owned).collect();
+    let mut lines: Vec<String> =
+        configuration.lines().filter(|line| !sets_shared_setting(line)).map(str::to_owned).collect();
     // JSON supplies the quotes and escapes for the TOML string.
     let quote = |value: &String| serde_json::Value::from(value.as_str()).to_string();
     lines.extend(settings.iter().map(|(name, value)| format!("{name} = {}", quote(value))));
     lines.into_iter().map(|line| line + "\n").collect()
+}
+
+/// Whether a `name = value` line sets a cluster-wide setting.
+fn sets_shared_setting(line: &str) -> bool {
+    let name = line.split(" =").next().unwrap_or_default();
+    SETTINGS.iter().any(|(known, _)| *known == name) && !PER_NODE_SETTINGS.contains(&name)
 }
 
 // Names of release 0.3.0.

@@ -140,10 +140,7 @@ impl Ssh {
     pub async fn run(&self, host: &Host, remote_command: &RemoteCommand<'_>) -> Result<String, Error> {
         let input = match remote_command.input {
             None => Stdio::null(),
-            Some(path) => {
-                let opened = std::fs::File::open(path);
-                opened.map_err(|source| state::Error::Io { action: "read", path: path.to_owned(), source })?.into()
-            }
+            Some(path) => open_input(path)?,
         };
 
         let mut command =
@@ -227,6 +224,14 @@ pub fn common_options(dir: &ClusterDir, hosts: &Hosts, node: &NodeName) -> Vec<S
 /// Returns the ssh option that connects through a jump host. It is a `ProxyCommand`, because `ProxyJump` would apply
 /// neither the key file nor the host key policy to the jump host.
 fn proxy_options(dir: &Path, host_keys: HostKeyPolicy, key_file: Option<&str>, jump: &JumpHost) -> [String; 2] {
+    let login = jump_login(dir, host_keys, key_file, jump);
+    // The outer ssh expands percent signs, then a shell reads the line.
+    let words: Vec<String> = login.iter().map(|word| shell_quote(word).replace('%', "%%")).collect();
+    ["-o".to_owned(), format!("ProxyCommand={} -W '[%h]:%p' {}", words.join(" "), jump.host)]
+}
+
+/// Returns the words of an ssh command with all options for the jump host, but no destination.
+fn jump_login(dir: &Path, host_keys: HostKeyPolicy, key_file: Option<&str>, jump: &JumpHost) -> Vec<String> {
     let mut words = vec![NAME.to_owned(), "-o".to_owned(), "ConnectTimeout=10".to_owned()];
     words.extend(batch_options(dir, host_keys).into_iter().flat_map(|option| ["-o".to_owned(), option]));
     let port = jump.port.map(|port| port.to_string());
@@ -235,9 +240,7 @@ fn proxy_options(dir: &Path, host_keys: HostKeyPolicy, key_file: Option<&str>, j
             words.extend([flag.to_owned(), value.to_owned()]);
         }
     }
-    // The outer ssh expands percent signs, then a shell reads the line.
-    let words: Vec<String> = words.iter().map(|word| shell_quote(word).replace('%', "%%")).collect();
-    ["-o".to_owned(), format!("ProxyCommand={} -W '[%h]:%p' {}", words.join(" "), jump.host)]
+    words
 }
 
 fn batch_options(dir: &Path, host_keys: HostKeyPolicy) -> Vec<String> {
@@ -253,6 +256,11 @@ fn batch_options(dir: &Path, host_keys: HostKeyPolicy) -> Vec<String> {
     options
 }
 
+fn open_input(path: &Path) -> Result<Stdio, state::Error> {
+    let read_error = |source| state::Error::Io { action: "read", path: path.to_owned(), source };
+    std::fs::File::open(path).map(Stdio::from).map_err(read_error)
+}
+
 /// Names a shared connection by its destination. ssh reuses an open one without checking where it leads, so with the
 /// node's name it would still reach the old machine after `cluster.yaml` has changed.
 fn socket_name(host: &Host, jump: Option<&JumpHost>) -> String {
@@ -260,6 +268,7 @@ fn socket_name(host: &Host, jump: Option<&JumpHost>) -> String {
     hex::encode(&Sha256::digest(format!("{} {} {} {through}", host.ssh_user, host.ssh_host, host.ssh_port))[..4])
 }
 
+/// Returns the `-o` arguments of a connection. `socket` is the file name in `dir` of the control socket that shares it.
 fn connection_options(dir: &Path, socket: Option<String>, host_keys: HostKeyPolicy, has_key_file: bool) -> Vec<String> {
     let mut options = batch_options(dir, host_keys);
     // The control socket only saves handshakes, so it is left out if its path is too long for a Unix socket.
@@ -337,17 +346,22 @@ fn into_result(host: &Host, what: &'static str, output: &SshOutput) -> Result<St
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
+    let message = failure_message(output);
+    if output.status.code() == Some(SSH_FAILED) {
+        let at = format!("{}@{}:{}", host.ssh_user, host.ssh_host, host.ssh_port);
+        return Err(Error::Unreachable { node, at, words: message });
+    }
+    Err(Error::Failed { node, what, words: message })
+}
+
+/// Returns the last lines of standard error, or the exit status if there are none.
+fn failure_message(output: &SshOutput) -> String {
     let stderr = String::from_utf8_lossy(&output.stderr);
     // Debian's ssh adds advice on a changed key, which would displace the line that names the key's file.
     let is_advice = |line: &str| line == "remove with:" || line.starts_with("ssh-keygen -f ");
     let lines: Vec<&str> = stderr.lines().map(str::trim).filter(|line| !line.is_empty() && !is_advice(line)).collect();
     let stderr_tail = lines[lines.len().saturating_sub(SHOWN_STDERR_LINES)..].join("; ");
-    let words = if stderr_tail.is_empty() { output.status.to_string() } else { stderr_tail };
-    if output.status.code() == Some(SSH_FAILED) {
-        let at = format!("{}@{}:{}", host.ssh_user, host.ssh_host, host.ssh_port);
-        return Err(Error::Unreachable { node, at, words });
-    }
-    Err(Error::Failed { node, what, words })
+    if stderr_tail.is_empty() { output.status.to_string() } else { stderr_tail }
 }
 
 /// Returns the command that removes a changed host key, if ssh's error `output` reports one. The file is usually the

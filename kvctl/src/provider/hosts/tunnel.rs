@@ -31,6 +31,8 @@ const SHORT_SSH_TIMEOUT: Duration = Duration::from_secs(2);
 const LONG_SSH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum connections per tunnel, each of which is a process. Further ones wait.
 const MAX_CONNECTIONS: usize = 256;
+/// How long a tunnel waits after it failed to accept or forward a connection.
+const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(100);
 /// Prints the address that the API is bound to.
 const PRINT_LISTEN_ADDRESS: &str =
     r#"sed -n 's/^listen-api = "\(.*\)"$/\1/p' /etc/kvstore/kvnode.toml 2>/dev/null; true"#;
@@ -62,6 +64,7 @@ pub(crate) async fn any_is_direct(hosts: &[Host]) -> bool {
 }
 
 /// Opens a tunnel to each node that needs one, and returns the nodes that accept no direct connection.
+/// `use_long_timeout` gives ssh its full time even for a host that seems to be down.
 pub(crate) async fn open<'a>(ssh: &Ssh, hosts: &'a [Host], use_long_timeout: bool) -> Vec<BlockedNode<'a>> {
     let attempts = join_all(hosts.iter().map(connect)).await;
     // If other hosts are directly reachable, one that is not is probably down, and not worth a long wait.
@@ -92,7 +95,8 @@ async fn tunnel_to_blocked_node<'a>(
         Err(failure) => (host.node.api, Some(failure)),
     };
 
-    // A stopped node needs no tunnel. Any other gets one even if ssh has just failed, for when its host comes back.
+    // A node counts as stopped if its host refuses the connection and ssh cannot reach the API either. Any other node
+    // gets a tunnel even if ssh has just failed, for when its host comes back.
     let is_node_stopped = direct_error == io::ErrorKind::ConnectionRefused && ssh_failure.is_some();
     if !is_node_stopped {
         match listen(ssh, host, target).await {
@@ -114,6 +118,7 @@ async fn query_api_address(ssh: &Ssh, host: &Host, limit: Duration) -> Result<So
     };
     let output = ssh.run(host, &query).await.map_err(|error| error.to_string())?;
 
+    // The output is empty if the host has no configuration yet.
     let Ok(bound) = output.trim().parse::<SocketAddrV4>() else { return Ok(host.node.api) };
     let ip = if bound.ip().is_unspecified() { Ipv4Addr::LOCALHOST } else { *bound.ip() };
     Ok(SocketAddrV4::new(ip, host.node.api.port()))
@@ -134,25 +139,26 @@ async fn check_forwarding(ssh: &Ssh, host: &Host, target: SocketAddrV4, limit: D
 async fn listen(ssh: &Ssh, host: &Host, target: SocketAddrV4) -> io::Result<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let port = listener.local_addr()?.port();
-    let ssh = ssh.clone();
-    let host = host.clone();
-    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    TASKS.spawn("ssh tunnel", async move {
-        while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
-            let forwarding = listener.accept().await.and_then(|(stream, _)| forward(&ssh, &host, target, stream));
-            let Ok(mut child) = forwarding else {
-                // The error needs no report, because the client sees its connection fail. The pause avoids spinning
-                // when file descriptors run out.
-                clock::sleep(Duration::from_millis(100)).await;
-                continue;
-            };
-            TASKS.spawn("ssh tunnel connection", async move {
-                drop(child.wait().await);
-                drop(permit);
-            });
-        }
-    });
+    TASKS.spawn("ssh tunnel", forward_connections(listener, ssh.clone(), host.clone(), target));
     Ok(port)
+}
+
+/// Starts an ssh process for each connection, with at most `MAX_CONNECTIONS` running at a time.
+async fn forward_connections(listener: TcpListener, ssh: Ssh, host: Host, target: SocketAddrV4) {
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
+        let forwarding = listener.accept().await.and_then(|(stream, _)| forward(&ssh, &host, target, stream));
+        let Ok(mut child) = forwarding else {
+            // The error needs no report, because the client sees its connection fail. The pause avoids spinning
+            // when file descriptors run out.
+            clock::sleep(PAUSE_AFTER_ERROR).await;
+            continue;
+        };
+        TASKS.spawn("ssh tunnel connection", async move {
+            drop(child.wait().await);
+            drop(permit);
+        });
+    }
 }
 
 /// Starts an ssh process that relays `stream` to `target`.

@@ -111,6 +111,7 @@ fn copy(dir: &ClusterDir, path: &Path, prefix: &str, mode: u32) -> Result<PathBu
     Ok(stored)
 }
 
+/// Copies `source` to `target`, and returns the leading hexadecimal digits of its SHA-256, for the copy's name.
 fn copy_and_digest(source: &mut impl Read, target: &mut impl Write) -> io::Result<String> {
     let mut digest = Sha256::new();
     let mut block = vec![0; COPY_BUFFER_BYTES];

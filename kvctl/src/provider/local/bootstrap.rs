@@ -10,7 +10,9 @@ use futures_util::future::join_all;
 use infra::processes::ProcessHealth;
 use infra::topology::{NodeName, Topology};
 use kvclient::Client;
-use kvnode_api::types::{BootstrapRequest, BootstrapResponse, Condition, ConditionKind, HealthDocument, NodeState};
+use kvnode_api::types::{
+    BootstrapRequest, BootstrapResponse, Condition, ConditionKind, HealthDocument, NodeDocument, NodeState,
+};
 use kvnode_runtime::clock;
 
 use super::launch::{self, StartedNode};
@@ -120,6 +122,33 @@ fn find_readiness_blocker(conditions: &[Condition]) -> Option<Error> {
     conditions.iter().find(blocks).map(|condition| Error::Blocked { condition: Box::new(condition.clone()) })
 }
 
+/// Returns the result that ends a wait for readiness early, or `None` if the wait continues.
+fn blocked_or_rebuilding(health: &HealthDocument) -> Option<Result<ReadinessOutcome, Error>> {
+    match find_readiness_blocker(&health.conditions) {
+        Some(blocker) => Some(Err(blocker)),
+        None if is_rebuilding(health) => Some(Ok(ReadinessOutcome::Rebuilding)),
+        None => None,
+    }
+}
+
+fn find_failing_store(conditions: Vec<Condition>) -> Option<Condition> {
+    conditions.into_iter().find(|condition| condition.kind == ConditionKind::StoreFailing)
+}
+
+/// Checks that `view`, the member list of `viewer`, shows the node `name` as up and connected.
+fn check_sees(viewer: &NodeName, view: &[NodeDocument], name: &NodeName) -> Result<(), String> {
+    // A name can have several entries, because a node that left may have rejoined under another id.
+    let entries: Vec<_> = view.iter().filter(|member| member.name == name.as_str()).collect();
+    if !entries.iter().any(|member| is_up(member.state)) {
+        let state = entries.first().map_or("unknown", |member| state_name(member.state));
+        return Err(format!("{viewer} sees {name} as {state}"));
+    }
+    if !entries.iter().any(|member| member.connected) {
+        return Err(format!("{viewer} has no connection to {name}"));
+    }
+    Ok(())
+}
+
 /// Describes the first node that is not ready, if any. Fails if its disk is full, because waiting will not help.
 async fn first_unready_node(clients: &NodeClients) -> Result<Option<String>, Error> {
     let probes = clients.all().map(|(name, client)| async move { (name, probe_health(client).await) });
@@ -197,15 +226,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
             for (viewer, view) in views {
                 let view = view.map_err(|error| format!("{viewer} did not return its member list: {error}"))?;
                 for (name, _) in clients.all() {
-                    // A name can have several entries, because a node that left may have rejoined under another id.
-                    let entries: Vec<_> = view.iter().filter(|member| member.name == name.as_str()).collect();
-                    if !entries.iter().any(|member| is_up(member.state)) {
-                        let state = entries.first().map_or("unknown", |member| state_name(member.state));
-                        return Err(format!("{viewer} sees {name} as {state}"));
-                    }
-                    if !entries.iter().any(|member| member.connected) {
-                        return Err(format!("{viewer} has no connection to {name}"));
-                    }
+                    check_sees(viewer, &view, name)?;
                 }
             }
             Ok(())
@@ -260,16 +281,10 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
             .until(async || {
                 if last_health_check.elapsed() >= BLOCKER_POLL {
                     if let Some(health) = fetch_health(clients).await {
-                        if let Some(blocker) = find_readiness_blocker(&health.conditions) {
-                            return stop_with(Err(blocker));
+                        if let Some(result) = blocked_or_rebuilding(&health) {
+                            return stop_with(result);
                         }
-                        if is_rebuilding(&health) {
-                            return stop_with(Ok(ReadinessOutcome::Rebuilding));
-                        }
-                        failing_store = health
-                            .conditions
-                            .into_iter()
-                            .find(|condition| condition.kind == ConditionKind::StoreFailing);
+                        failing_store = find_failing_store(health.conditions);
                     }
                     last_health_check = clock::monotonic_now();
                 }

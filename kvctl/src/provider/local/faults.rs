@@ -19,6 +19,7 @@ use crate::drill::fault::{DrillFault, FaultInjector};
 use crate::rolling::driver::ActionError;
 
 impl LocalRollDriver {
+    /// Marks each node as broken and signals it. Returns the signalled processes, or fails at the first stopped node.
     fn signal(&self, signal: Signal, nodes: &[NodeName]) -> Result<Vec<(NodeName, ProcessRecord)>, ActionError> {
         let mut signalled = Vec::new();
         for node in nodes {
@@ -34,6 +35,29 @@ impl LocalRollDriver {
         Ok(signalled)
     }
 
+    /// Kills all the nodes first, then waits until they have exited.
+    async fn kill_nodes(&self, nodes: &[NodeName]) -> Result<(), ActionError> {
+        let killed = self.signal(Signal::SIGKILL, nodes)?;
+        // `launch::kill` is used to wait for each exit. The second SIGKILL that it sends is harmless.
+        let exits = killed.iter().map(|(node, record)| launch::kill(node.as_str(), record, KILL_GRACE));
+        for exit in join_all(exits).await {
+            exit.map_err(|error| ActionError::because("a node is still running after SIGKILL", &error))?;
+        }
+        Ok(())
+    }
+
+    /// Sends SIGSTOP to the nodes. `duration` is the planned length of the pause.
+    fn pause_nodes(&self, nodes: &[NodeName], duration: Duration) -> Result<(), ActionError> {
+        // The guard is a `timeout` process that resumes the nodes if kvctl dies, so it starts first.
+        let pids = nodes.iter().filter_map(|node| Some(process::find_for_node(self.dir(), node)?.pid));
+        let guard = ResumeGuard::start(pids, duration)
+            .map_err(|error| ActionError::because("nothing was paused: cannot run `timeout`", &error))?;
+        self.resume_guards.lock().push(guard);
+        self.signal(Signal::SIGSTOP, nodes)?;
+        Ok(())
+    }
+
+    /// Resumes a paused node, or starts a killed one, which has no process.
     async fn repair_one(&self, node: &NodeName) -> Result<(), ActionError> {
         match process::find_for_node(self.dir(), node) {
             Some(record) => {
@@ -60,23 +84,11 @@ impl FaultInjector for LocalRollDriver {
         let names = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         match fault {
             DrillFault::Crash => {
-                let killed = self.signal(Signal::SIGKILL, nodes)?;
-                // `launch::kill` is used to wait for each exit. The second SIGKILL that it sends is harmless.
-                let exits = killed.iter().map(|(node, record)| launch::kill(node.as_str(), record, KILL_GRACE));
-                join_all(exits)
-                    .await
-                    .into_iter()
-                    .collect::<Result<Vec<()>, _>>()
-                    .map_err(|error| ActionError::because("a node is still running after SIGKILL", &error))?;
+                self.kill_nodes(nodes).await?;
                 Ok(format!("killed (SIGKILL) and started again: {names}"))
             }
             DrillFault::Cut | DrillFault::Pause => {
-                // The guard is a `timeout` process that resumes the nodes if kvctl dies, so it starts first.
-                let pids = nodes.iter().filter_map(|node| Some(process::find_for_node(self.dir(), node)?.pid));
-                let guard = ResumeGuard::start(pids, duration)
-                    .map_err(|error| ActionError::because("nothing was paused: cannot run `timeout`", &error))?;
-                self.resume_guards.lock().push(guard);
-                self.signal(Signal::SIGSTOP, nodes)?;
+                self.pause_nodes(nodes, duration)?;
                 Ok(format!("paused (SIGSTOP) and resumed: {names}"))
             }
         }

@@ -219,6 +219,8 @@ impl StartedNode {
         let child = spawned.map_err(|source| Error::Spawn { node: node.name.to_string(), source })?;
         let mut started = Self { node: node.name.to_string(), child, log, log_start };
         started.check()?;
+
+        // A child that has exited since then gets no record. The caller's next `check` reports its exit.
         if let Some(record) = ProcessRecord::of_running(started.child.id()) {
             // The child begins as a copy of kvctl that then executes the daemon. `/proc` may still show kvctl's command
             // line, so the daemon's is recorded instead.
@@ -241,36 +243,42 @@ impl StartedNode {
         match self.child.try_wait() {
             Ok(None) => Ok(()),
             Ok(Some(status)) => {
-                let tail = read_log_tail(&self.log, self.log_start)
-                    .iter()
-                    .map(|line| format!("  {line}"))
-                    .collect::<Vec<_>>()
-                    .join("\n");
                 let node = self.node.clone();
                 let log = self.log.clone();
-                Err(Error::Ended { node, status: status.to_string(), log, tail })
+                Err(Error::Ended { node, status: status.to_string(), log, tail: self.indented_log_tail() })
             }
             Err(source) => Err(Error::Spawn { node: self.node.clone(), source }),
         }
+    }
+
+    fn indented_log_tail(&self) -> String {
+        let lines = read_log_tail(&self.log, self.log_start);
+        lines.iter().map(|line| format!("  {line}")).collect::<Vec<_>>().join("\n")
     }
 }
 
 /// Returns the last lines of a log after offset `start`. They only add detail to an error, so an unreadable log yields
 /// none.
 fn read_log_tail(log: &Path, start: u64) -> Vec<String> {
-    use std::io::{Read, Seek, SeekFrom};
-    let Ok(mut file) = std::fs::File::open(log) else { return Vec::new() };
-    let length = file.metadata().map(|metadata| metadata.len()).unwrap_or(0);
-    let mut bytes = Vec::new();
-    // A shorter file means that the log was rotated.
-    let start = if length < start { 0 } else { start };
-    let tail_start = length.saturating_sub(TAIL_BYTES).max(start);
-    if file.seek(SeekFrom::Start(tail_start)).is_err() || file.take(TAIL_BYTES).read_to_end(&mut bytes).is_err() {
-        return Vec::new();
-    }
+    let bytes = read_tail_bytes(log, start).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let lines: Vec<&str> = text.lines().collect();
     lines[lines.len().saturating_sub(TAIL_LINES)..].iter().map(|line| (*line).to_owned()).collect()
+}
+
+/// Reads at most the last `TAIL_BYTES` of what follows offset `start`.
+fn read_tail_bytes(log: &Path, start: u64) -> std::io::Result<Vec<u8>> {
+    use std::io::{Read, Seek, SeekFrom};
+    let mut file = std::fs::File::open(log)?;
+    let length = file.metadata().map_or(0, |metadata| metadata.len());
+    let was_rotated = length < start;
+    let start = if was_rotated { 0 } else { start };
+    let tail_start = length.saturating_sub(TAIL_BYTES).max(start);
+
+    let mut bytes = Vec::new();
+    file.seek(SeekFrom::Start(tail_start))?;
+    file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Sends SIGTERM and waits for the process to exit. Calls `waiting` on each poll.

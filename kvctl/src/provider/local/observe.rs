@@ -158,7 +158,7 @@ pub async fn observe_nodes(
 }
 
 /// Returns the state of a node's process. For a running one, that includes its health and how its command line has
-/// drifted from `desired_arguments`.
+/// drifted from `desired_arguments`. Without a `client`, a running node counts as silent.
 async fn observe_node(
     dir: &ClusterDir,
     node: &TopologyNode,
@@ -167,10 +167,7 @@ async fn observe_node(
 ) -> ObservedProcess {
     let record = match ProcessRecord::load(&dir.process_file(&node.name)) {
         Ok(record) => record,
-        Err(error) => {
-            let source = std::error::Error::source(&error).map(|source| format!(": {source}"));
-            return ObservedProcess::NotSeen { why: format!("{error}{}", source.unwrap_or_default()) };
-        }
+        Err(error) => return ObservedProcess::NotSeen { why: describe_with_source(&error) },
     };
 
     let state_by_record = match record {
@@ -194,6 +191,13 @@ async fn observe_node(
     match process::find_by_data_dir(&dir.data_dir(&node.name)) {
         Some(pid) => ObservedProcess::Unrecorded { pid },
         None => state_by_record,
+    }
+}
+
+fn describe_with_source(error: &Error) -> String {
+    match std::error::Error::source(error) {
+        Some(source) => format!("{error}: {source}"),
+        None => error.to_string(),
     }
 }
 

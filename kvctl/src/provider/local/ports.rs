@@ -111,8 +111,14 @@ fn try_port_offset(nodes: &[TopologyNode], flags: &[&str], offset: u16) -> Optio
         return None;
     }
 
-    // A new port must not collide with an unchanged one. All nodes have the same ports, so the first stands for all.
-    let (moving, unchanged): (Vec<_>, Vec<_>) = node_addresses(nodes.first()?).into_iter().partition(is_set_by_flags);
+    // All nodes have the same ports, so the first stands for all.
+    shifted_ports(nodes.first()?, flags, offset)
+}
+
+/// Returns each flag with its port shifted by `offset`, unless one overflows or collides with an unchanged port.
+fn shifted_ports(node: &TopologyNode, flags: &[&str], offset: u16) -> Option<Vec<(&'static str, u16)>> {
+    let (moving, unchanged): (Vec<_>, Vec<_>) =
+        node_addresses(node).into_iter().partition(|required| flags.contains(&required.option));
     let mut suggestions = Vec::new();
     for required in moving {
         let port = required.address.port().checked_add(offset)?;

@@ -204,17 +204,21 @@ fn is_detaching(arguments: &[String]) -> bool {
 pub fn find_by_data_dir(data_dir: &Path) -> Option<u32> {
     let entries = fs::read_dir("/proc").ok()?;
     let mut pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok());
-    pids.find(|pid| {
-        let arguments = command_line(*pid).unwrap_or_default();
-        let names_data_dir =
-            arguments.windows(2).any(|pair| pair[0] == "--data-dir" && Path::new(&pair[1]) == data_dir);
-        // Other tools (an editor, a backup) may name the directory too, so also check the binary.
-        let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
-        let is_kvnode = program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("kvnode"));
-        let after_program_name = arguments.get(1..).unwrap_or_default();
-        let is_daemon = is_kvnode || is_detaching(after_program_name);
-        names_data_dir && is_daemon && ProcStat::of(*pid).is_some_and(|stat| stat.state != ZOMBIE_STATE)
-    })
+    pids.find(|pid| is_live_daemon_of(*pid, data_dir))
+}
+
+/// Whether a live process has this `--data-dir`, and is either kvnode or the kvctl child that is about to execute it.
+fn is_live_daemon_of(pid: u32, data_dir: &Path) -> bool {
+    let arguments = command_line(pid).unwrap_or_default();
+    let names_data_dir = arguments.windows(2).any(|pair| pair[0] == "--data-dir" && Path::new(&pair[1]) == data_dir);
+
+    // Other tools (an editor, a backup) may name the directory too, so also check the binary.
+    let program = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
+    let is_kvnode = program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("kvnode"));
+    let after_program_name = arguments.get(1..).unwrap_or_default();
+    let is_daemon = is_kvnode || is_detaching(after_program_name);
+
+    names_data_dir && is_daemon && ProcStat::of(pid).is_some_and(|stat| stat.state != ZOMBIE_STATE)
 }
 
 /// Reads a process's command line. It is briefly empty during `exec`, so for kvnode and kvctl this waits until it
@@ -253,13 +257,13 @@ pub fn open_log(log: &Path) -> io::Result<File> {
 }
 
 /// Starts a daemon that outlives this process and its terminal, with its output appended to `log`. There is no
-/// supervisor, so the daemon rotates the log itself; older releases let it grow without bound.
+/// supervisor, so the daemon also gets the log's path, to rotate it.
 ///
 /// # Errors
 /// The log cannot be opened, or the process cannot be spawned. Nothing was started.
 pub fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io::Result<Child> {
     let log_path = std::path::absolute(log)?;
-    let log = open_log(log)?;
+    let log_file = open_log(log)?;
 
     // The daemon's allocator delays returning freed memory, which saves page faults. The user's own setting wins.
     let (purge_variable, default_delay) = KEEP_FREED_MEMORY;
@@ -276,8 +280,8 @@ pub fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io
         .env(purge_variable, purge_delay)
         .current_dir(dir)
         .stdin(Stdio::null())
-        .stdout(log.try_clone()?)
-        .stderr(log)
+        .stdout(log_file.try_clone()?)
+        .stderr(log_file)
         .spawn()
 }
 

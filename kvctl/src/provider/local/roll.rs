@@ -118,6 +118,7 @@ impl LocalRollDriver {
     }
 
     /// Issues a new certificate or restores the old one, if the roll changes certificates.
+    /// Only such a roll saves the old certificate and key in `rollback.identity`.
     fn switch_certificate(
         &self,
         name: &NodeName,
@@ -144,23 +145,15 @@ impl LocalRollDriver {
         }
 
         let start_config = self.saved.lock().start_of(&node.name);
-        // A rollback restores the command line that last ran. Without a process record, the saved settings supply it.
         let running = process::find_for_node(&self.dir, &node.name);
-        let record = match &running {
-            Some(record) => Some(record.clone()),
-            None => ProcessRecord::load(&self.dir.process_file(&node.name))?,
-        };
-        let (binary, arguments) = match record {
-            Some(record) => (record.program, record.arguments),
-            None => (self.binary_for(&start_config), self.arguments(node, &start_config)),
-        };
-
+        let (binary, arguments) = self.last_command_line(node, running.as_ref(), &start_config)?;
         let binary_copy = match &running {
             Some(record) => self.copy_of_running(record, &binary)?,
             None => None,
         };
         let old_certificate =
             if self.change.certificates { CertificateAndKey::read(&self.dir, &node.name)? } else { None };
+
         let rollback = LocalRollbackRecord {
             operation,
             program: binary,
@@ -171,6 +164,24 @@ impl LocalRollDriver {
         };
         rollback.save(&self.dir, &node.name)?;
         Ok(rollback)
+    }
+
+    /// Returns the binary and arguments of the node's `running` process, or else of its last recorded one. Without
+    /// either, `start_config` supplies them.
+    fn last_command_line(
+        &self,
+        node: &TopologyNode,
+        running: Option<&ProcessRecord>,
+        start_config: &NodeStartConfig,
+    ) -> Result<(PathBuf, Vec<String>), state::Error> {
+        let record = match running {
+            Some(record) => Some(record.clone()),
+            None => ProcessRecord::load(&self.dir.process_file(&node.name))?,
+        };
+        Ok(match record {
+            Some(record) => (record.program, record.arguments),
+            None => (self.binary_for(start_config), self.arguments(node, start_config)),
+        })
     }
 
     /// Copies a process's binary for rollback. Returns `None` if the file at `binary` can serve for that.
@@ -322,13 +333,14 @@ impl RollDriver for LocalRollDriver {
     /// Observes the nodes. If a silent node has no running process, that replaces the connection error as the reason.
     async fn observe(&self) -> ClusterObservation {
         let mut observation = self.nodes.observe().await;
-        for (name, (_, seen)) in &mut observation.nodes {
-            let NodeObservation::Silent { why } = seen else { continue };
+        for (name, (_zone, observed)) in &mut observation.nodes {
+            let NodeObservation::Silent { why } = observed else { continue };
             match ProcessRecord::load(&self.dir.process_file(name)) {
                 Ok(None) => *why = "it is stopped".to_owned(),
                 Ok(Some(record)) if !matches!(record.presence(), ProcessStatus::Runs { .. }) => {
                     *why = format!("its process {} is gone", record.pid);
                 }
+                // The process runs, or its state is unknown, so the connection error remains the best reason.
                 Ok(Some(_)) | Err(_) => {}
             }
         }

@@ -112,16 +112,19 @@ fn pids_by_inode(inodes: &BTreeSet<u64>) -> BTreeMap<u64, u32> {
     let mut holders = BTreeMap::new();
     let Ok(processes) = fs::read_dir("/proc") else { return holders };
     for pid in processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok()) {
-        let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else { continue };
-        for target in descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok()) {
-            if let Some(inode) = socket_inode(&target)
-                && inodes.contains(&inode)
-            {
-                holders.entry(inode).or_insert(pid);
-            }
+        for inode in open_socket_inodes(pid).intersection(inodes) {
+            // If processes share a socket, the first one is reported.
+            holders.entry(*inode).or_insert(pid);
         }
     }
     holders
+}
+
+/// Returns the inodes of a process's sockets; none if it has exited or cannot be inspected.
+fn open_socket_inodes(pid: u32) -> BTreeSet<u64> {
+    let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else { return BTreeSet::new() };
+    let targets = descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+    targets.filter_map(|target| socket_inode(&target)).collect()
 }
 
 /// Returns the inode from a descriptor's link target, such as `socket:[12345]`.

@@ -53,17 +53,19 @@ pub async fn probe_all_nodes(dir: &ClusterDir, topology: &Topology) -> Vec<PortP
     join_all(probes).await
 }
 
+/// Runs one probe. `client` has kvctl's credentials, and `anonymous_connector` has no client certificate. If either
+/// could not be built, the probe that needs it fails.
 async fn run_probe(
     node: &TopologyNode,
     probe: PortProbe,
     client: Option<&Client>,
-    unauthenticated: Result<TlsConnector, String>,
+    anonymous_connector: Result<TlsConnector, String>,
 ) -> PortProbeOutcome {
     match probe {
         PortProbe::ApiOverTls => probe_tls(client).await,
         PortProbe::ApiInPlainText => probe_plaintext(node.api).await,
         PortProbe::PeerInPlainText => probe_plaintext(node.peer).await,
-        PortProbe::PeerWithoutCertificate => match unauthenticated {
+        PortProbe::PeerWithoutCertificate => match anonymous_connector {
             Ok(connector) => probe_without_certificate(node.peer, &connector).await,
             Err(why) => PortProbeOutcome::Failed(why),
         },
@@ -102,19 +104,20 @@ async fn with_timeout<T>(time: Duration, future: impl Future<Output = io::Result
     result.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::TimedOut)))
 }
 
+/// Sends a request without TLS. Any reply but a TLS alert counts as served. `Failed` means that it could not connect.
 async fn probe_plaintext(address: SocketAddrV4) -> PortProbeOutcome {
     let mut stream = match with_timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await {
         Ok(stream) => stream,
         Err(error) => return PortProbeOutcome::Failed(error.to_string()),
     };
-    let mut first = [0; 1];
+    let mut first_byte = [0; 1];
     let exchange = async {
         stream.write_all(REQUEST).await?;
-        stream.read(&mut first).await
+        stream.read(&mut first_byte).await
     };
     match with_timeout(PROBE_TIMEOUT, exchange).await {
         Ok(0) => PortProbeOutcome::Refused("it closed the connection".to_owned()),
-        Ok(_) if first[0] == TLS_ALERT => PortProbeOutcome::Refused("it requires TLS".to_owned()),
+        Ok(_) if first_byte[0] == TLS_ALERT => PortProbeOutcome::Refused("it requires TLS".to_owned()),
         Ok(_) => PortProbeOutcome::Served,
         Err(error) => PortProbeOutcome::Refused(error.to_string()),
     }

@@ -195,12 +195,16 @@ fn run_result(
         return Ok(collector.result);
     }
     // Errors before the first task go to standard error, which is in the log.
+    Err(Error::Ended { playbook, status: status.to_string(), words: read_log_tail(log) })
+}
+
+/// Returns the last lines of the log that are not events. An unreadable log yields none.
+fn read_log_tail(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let is_json_event = |line: &str| line.starts_with('{');
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty() && !is_json_event(line)).collect();
     let tail_start = lines.len().saturating_sub(LOG_TAIL_LINES);
-    let message = lines[tail_start..].join("\n");
-    Err(Error::Ended { playbook, status: status.to_string(), words: message })
+    lines[tail_start..].join("\n")
 }
 
 #[cfg(test)]
