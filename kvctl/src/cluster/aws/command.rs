@@ -46,7 +46,7 @@ async fn with_end_event(
     result
 }
 
-/// Loads the cluster, and warns if that is the default one in a region that the user does not work in.
+/// Loads the cluster. Warns if no file or record names its region and the default differs from the AWS configuration.
 async fn load_cluster(
     session: &Session,
     request: &ClusterRequest,
@@ -84,6 +84,7 @@ pub(crate) async fn up(session: &Session, request: &ClusterRequest, options: &Up
     with_end_event(session, Box::pin(plan_or_apply(session, request, options, None))).await
 }
 
+/// Runs `up`. A dry run only prints the plan, and saves it to `out` if that is given.
 async fn plan_or_apply(
     session: &Session,
     request: &ClusterRequest,

@@ -24,7 +24,7 @@ pub(crate) async fn run(
     request: &ClusterRequest,
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
-    // 0.3.0 shared the specification only together with the secrets.
+    // In Parameter Store, the older way to share a cluster, the specification can be read only with the secrets.
     let is_spec_stored_with_secrets = state::is_in_parameter_store(&resolve(session, request)?.dir);
     // Issuing certificates needs the CA's key, and a resumed roll may be issuing them.
     let may_issue_certificates = options.change.certificates || options.resume;
@@ -51,7 +51,7 @@ fn rolled_nodes(target: &AwsTarget, options: &RollOptions, unfinished: Option<&R
     selected.map(|node| node.name.clone()).collect()
 }
 
-/// Rolls the nodes. A dry run has no transaction.
+/// Rolls the nodes. A dry run has no transaction, and `--abandon` only gives up an unfinished roll.
 async fn roll(
     session: &Session,
     target: &AwsTarget,
@@ -81,10 +81,10 @@ async fn roll(
     }
     let mut result = Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change.clone()).await;
     if restarts_nodes && matches!(result, Ok(Exit::Ok)) {
-        result = binaries::record_roll(session, target, &change, &rolled).and(result);
+        result = binaries::record_roll(session, target, &change, &rolled).map(|()| Exit::Ok);
     }
 
-    // The instances are cleaned up after a failure too. The stored files stay while a journal allows a resume.
+    // The instances are cleaned up after a failure too. The change's files stay while the roll can be resumed.
     driver.leave().await;
     if !options.dry_run && journal_file::load(&dir)?.is_none() {
         let files_in_use = BTreeSet::new();

@@ -63,8 +63,9 @@ impl NodeChangePreview {
 impl fmt::Display for NodeChangePreview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut line = |label: &str, text: String| writeln!(f, "{label:<9}{}", text.replace('\n', "\n         "));
-        if let Some(why) = &self.obstacle {
-            return line("at once", format!("the change is applied all at once, and the ring is not changed: {why}"));
+        if let Some(why_no_stages) = &self.obstacle {
+            let text = format!("the change is applied all at once, and the ring is not changed: {why_no_stages}");
+            return line("at once", text);
         }
 
         let DiscardedResources { instances, volumes, outage, .. } = &self.discard;
@@ -93,12 +94,8 @@ impl fmt::Display for NodeChangePreview {
         if !self.replace.is_empty() {
             let nodes = names(&self.replace);
             line("replaces", format!("instances of {nodes}, one at a time, a few minutes each; no data moves"))?;
-            line(
-                "",
-                "meanwhile that node's keys have one replica fewer; with 3 replicas, one more failure makes them \
-                 unavailable"
-                    .to_owned(),
-            )?;
+            let risk = "with 3 replicas, one more failure makes them unavailable";
+            line("", format!("meanwhile that node's keys have one replica fewer; {risk}"))?;
         }
 
         let is_at_least_a_dollar = |difference: &f64| difference.abs() >= 1.0;

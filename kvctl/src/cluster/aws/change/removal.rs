@@ -46,8 +46,8 @@ impl NodeChange<'_> {
         self.discard(command, &discarded.instances, &discarded.volumes, timeout, &resume).await
     }
 
-    /// Applies the stage that deletes the retired nodes. If only deletions fail, that is a warning.
-    pub(super) async fn apply_final_stage(
+    /// Applies the stage that deletes the retired nodes, which have left the ring. Failed deletions are only a warning.
+    pub(super) async fn apply_removal_stage(
         &self,
         command: AwsCommand<'_>,
         engine: &impl StageEngine,
@@ -62,10 +62,9 @@ impl NodeChange<'_> {
         let abandoned = &self.preview.abandon;
         let timeout = engine.timeout().min(ABANDONED_TIMEOUT);
         let discard_error = match self.discard(command, abandoned, abandoned, timeout, UP_COMMAND).await {
-            Ok(()) => None,
             Err(error) if is_fatal(&error) => return Err(error),
-            // The stage runs anyway, because a deletion in a dead zone may take hours.
-            Err(error) => Some(error),
+            // After any other error the stage still runs, because a deletion in a dead zone may take hours.
+            discarded => discarded.err(),
         };
 
         let stage_error = Box::pin(engine.apply_stage(command, scope)).await.err();
@@ -74,7 +73,6 @@ impl NodeChange<'_> {
             return Err(error);
         }
 
-        // The failure is tolerated only if nothing but deletions is left once the retired zones are detached.
         let only_deletions_remain = self.detach_retired_zones(command, engine.timeout()).await?;
         if !only_deletions_remain {
             return Err(error);
@@ -110,7 +108,7 @@ impl NodeChange<'_> {
     }
 
     /// Terminates the instances of the nodes in `instances`, then deletes the volumes of those among them that are in
-    /// `volumes`. An error advises the command line `resume`.
+    /// `volumes`. `resume` is the command line that an error suggests for continuing.
     async fn discard(
         &self,
         command: AwsCommand<'_>,

@@ -85,7 +85,6 @@ impl RepairPlanner<'_> {
             let replaces_volume = request.volumes.contains(&node);
             let is_healthy = !health.unwell.contains(&node);
             if is_healthy && !replaces_volume {
-                // A healthy node can be drained, so a roll replaces its instance.
                 origin.replaced.extend(observed.of_node(Kind::Instance, &node).map(|found| found.id.clone()));
                 continue;
             }
@@ -102,18 +101,16 @@ impl RepairPlanner<'_> {
             refuse_data_loss(self.target, &observation, &discarded.volumes)?;
         }
 
-        // Terminating a node that still serves may cause an outage. The nodes know best whether it does, so EC2's
-        // status checks count only if none of them has reported.
-        let no_node_reports = observation.ring.is_none();
-        let may_serve = |node: &NodeName| {
-            let is_presumed_down = no_node_reports && self.maintenance.is_broken(node);
-            observed.can_serve(node) && health.serving.contains(node) && !is_presumed_down
-        };
-        if discarded.instances.iter().any(may_serve) {
+        if discarded.instances.iter().any(|node| self.may_serve(node, &observation, &health)) {
             discarded.outage = describe_missing_quorum(&observation, &discarded.instances);
         }
-
         Ok(discarded)
+    }
+
+    /// Whether `node` may still serve. The nodes know best, so EC2's status checks count only if none has reported.
+    fn may_serve(&self, node: &NodeName, observation: &ClusterObservation, health: &NodeHealthSets) -> bool {
+        let is_presumed_down = observation.ring.is_none() && self.maintenance.is_broken(node);
+        self.observed.can_serve(node) && health.serving.contains(node) && !is_presumed_down
     }
 
     /// Returns each node that the request names once, in the cluster's order. Fails for an unknown node.
@@ -202,7 +199,7 @@ fn refuse_data_loss(
         }))
 }
 
-/// Returns the reason that some partition may lack a quorum of complete replicas without `nodes`.
+/// Returns why some partition may lack a quorum of complete replicas without `nodes`, or cannot be checked.
 fn describe_missing_quorum(observation: &ClusterObservation, nodes: &[NodeName]) -> Option<String> {
     let Some(ring) = &observation.ring else { return Some("no node reports the ring".to_owned()) };
     if ring.moving > 0 {
@@ -210,9 +207,7 @@ fn describe_missing_quorum(observation: &ClusterObservation, nodes: &[NodeName])
     }
     let impact =
         compute_quorum_impact(observation, nodes, &NodeHealthSets::of(observation), SafetyExceptions::default());
-    let remaining = impact.left.len();
-    let total = impact.of;
-    let needed = impact.needed;
+    let (remaining, total, needed) = (impact.left.len(), impact.of, impact.needed);
     (remaining < needed)
         .then(|| format!("some keys would have {remaining} of {total} replicas left, and need {needed}"))
 }

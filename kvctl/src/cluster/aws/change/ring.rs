@@ -64,7 +64,8 @@ pub(super) async fn preview(
     }
 }
 
-/// Changes the ring to the nodes of `target`, then waits until no node depends on those that only `interim` has.
+/// Changes the ring to the nodes of `target`, then waits until no node depends on the `leaving` ones. `interim` is the
+/// cluster during the change, with both sets of nodes.
 ///
 /// # Errors
 /// A remaining node is unreachable, or the rebalance did not finish. A second call resumes.

@@ -29,7 +29,7 @@ use crate::session::{Interruption, Session};
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 impl NodeChange<'_> {
-    /// Applies all stages.
+    /// Applies all stages. Returns `NotStaged` if the change has none, and the engine must apply its plan at once.
     ///
     /// # Errors
     /// A stage did not finish. Running `up` again resumes.
@@ -59,10 +59,11 @@ impl NodeChange<'_> {
             absent: &current.absent,
             abandoned: &self.preview.abandon,
         };
-        if Box::pin(self.apply_final_stage(command, engine, scope)).await? == StagesOutcome::DeletionsPending {
+        if Box::pin(self.apply_removal_stage(command, engine, scope)).await? == StagesOutcome::DeletionsPending {
             return self.postpone_deletions();
         }
         if !transition.leaving.is_empty() {
+            // This deletes the local certificates, so that a later node of the same name gets a new key.
             target.retire_nodes(&transition.leaving)?;
         }
 
@@ -80,6 +81,7 @@ impl NodeChange<'_> {
         started: &[NodeName],
     ) -> Result<(), CommandError> {
         let Self { target, transition, .. } = self;
+        // These two fields mark instances as outdated: by their old image, or by `--replace-instance`.
         let mut remaining = TransitionState {
             images: transition.origin.images.clone(),
             replaced: transition.origin.replaced.clone(),
@@ -92,7 +94,7 @@ impl NodeChange<'_> {
             // A later `up` must not carry out a `--replace-instance` or `--refresh-image` that was refused.
             if error.exit() == Exit::Refused {
                 remaining.replaced.clear();
-                remaining.images.retain(|id, _| !self.refreshed.contains(id));
+                remaining.images.retain(|instance_id, _| !self.refreshed.contains(instance_id));
                 save_transition(target, &remaining, target.network.existing())?;
             }
             return Err(error);
@@ -180,16 +182,14 @@ impl NodeChange<'_> {
             self.await_nodes(&instances, started, engine, boots).await?;
         }
 
-        // The first Ctrl-C must not leave a node without an instance, so the current replacement ignores it.
-        let mut uninterruptible = Session::clone(session);
-        uninterruptible.interruption = Interruption::default();
+        let uninterruptible = self.session_ignoring_first_ctrl_c();
         let command = AwsCommand { session: &uninterruptible, ..command };
 
-        let in_progress = replace::nodes_in_progress(&target.dir)?;
+        let interrupted_nodes = replace::nodes_in_progress(&target.dir)?;
         let outdated = self.observe().await?.outdated;
         // A failed boot ends the roll only if it is that of `booting_node`, whose new instance the roll is waiting for.
         // An interrupted run may have left such a node.
-        let already_replaced = in_progress.iter().flatten().find(|node| !outdated.contains(node));
+        let already_replaced = interrupted_nodes.iter().flatten().find(|node| !outdated.contains(node));
         let booting_node = RefCell::new(already_replaced.cloned());
 
         let replace_node = async |node: &NodeName| {
@@ -203,7 +203,7 @@ impl NodeChange<'_> {
         let replace_all = async {
             // Finish the interrupted replacement separately. If the specification has changed since, that node is
             // outdated again afterwards.
-            if in_progress.is_some() {
+            if interrupted_nodes.is_some() {
                 let no_further_nodes = &[];
                 replace::run(session, target, no_further_nodes, timeout, &replace_node).await?;
             }
@@ -218,7 +218,14 @@ impl NodeChange<'_> {
         rolled
     }
 
-    /// Replaces the node's instance if it is outdated, and brings up absent ones. Returns whether the node got one.
+    /// Returns the session for one replacement, which must not stop halfway and leave a node without an instance.
+    fn session_ignoring_first_ctrl_c(&self) -> Session {
+        let mut session = Session::clone(self.session);
+        session.interruption = Interruption::default();
+        session
+    }
+
+    /// Replaces `node`'s instance if outdated, and brings up absent nodes. True if `node` was outdated or absent.
     async fn ensure_current_instance(
         &self,
         command: AwsCommand<'_>,
@@ -250,8 +257,8 @@ impl NodeChange<'_> {
         let wait = NodeWait {
             task: Some(self.session.ui.progress().task("nodes")),
             timeout: engine.timeout().min(FIRST_BOOT_TIMEOUT),
-            poll: POLL_INTERVAL,
-            done: &format!("{} responding", nodes.len()),
+            poll_interval: POLL_INTERVAL,
+            done_text: &format!("{} responding", nodes.len()),
             timeout_prefix: "",
         };
 

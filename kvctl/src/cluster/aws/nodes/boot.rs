@@ -191,12 +191,12 @@ impl<'a> BootMonitor<'a> {
     /// # Errors
     /// A boot failed, `time_left` ran out, or the operator interrupted the wait.
     pub(crate) async fn await_nodes(&self, time_left: Duration) -> Result<(), CommandError> {
-        let timeout = time_left.min(FIRST_BOOT_TIMEOUT.div_f64(self.session.settings.aws.haste));
+        let test_speedup = self.session.settings.aws.haste;
         let wait = NodeWait {
             task: None,
-            timeout,
-            poll: POLL_INTERVAL,
-            done: "serve",
+            timeout: time_left.min(FIRST_BOOT_TIMEOUT.div_f64(test_speedup)),
+            poll_interval: POLL_INTERVAL,
+            done_text: "serve",
             timeout_prefix: "not all nodes are serving yet: ",
         };
         wait.run(self.session, async || self.wait_reason().await).await
@@ -235,22 +235,22 @@ pub(crate) struct NodeWait<'a> {
     /// If `None`, a line appears only once there is something to wait for.
     pub(crate) task: Option<ProgressTask>,
     pub(crate) timeout: Duration,
-    pub(crate) poll: Duration,
-    /// The final text of the progress line.
-    pub(crate) done: &'a str,
+    pub(crate) poll_interval: Duration,
+    pub(crate) done_text: &'a str,
     /// The text that precedes the last reason for waiting in the timeout error.
     pub(crate) timeout_prefix: &'a str,
 }
 
 impl NodeWait<'_> {
-    /// Polls `pending` until it returns no reason to wait, the timeout passes or the operator interrupts.
+    /// Polls `wait_reason` until it returns `None`, the timeout passes or the operator interrupts.
     pub(crate) async fn run(
         mut self,
         session: &Session,
-        pending: impl AsyncFn() -> Result<Option<String>, CommandError>,
+        wait_reason: impl AsyncFn() -> Result<Option<String>, CommandError>,
     ) -> Result<(), CommandError> {
+        let test_speedup = session.settings.aws.haste;
         let deadline = clock::monotonic_now() + self.timeout;
-        while let Some(reason) = pending().await? {
+        while let Some(reason) = wait_reason().await? {
             let task = self.task.get_or_insert_with(|| session.ui.progress().task("nodes"));
             if clock::monotonic_now() >= deadline {
                 task.failed("");
@@ -264,12 +264,12 @@ impl NodeWait<'_> {
                 () = session.interruption.wait() => {
                     return Err(CommandError::new(Exit::Interrupted, "interrupted").hint(DURING_UP.hint()));
                 }
-                () = clock::sleep(self.poll.div_f64(session.settings.aws.haste)) => {}
+                () = clock::sleep(self.poll_interval.div_f64(test_speedup)) => {}
             }
         }
 
         if let Some(task) = self.task {
-            task.done(self.done);
+            task.done(self.done_text);
         }
         Ok(())
     }

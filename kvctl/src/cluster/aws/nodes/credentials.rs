@@ -210,7 +210,7 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
         InstanceList::find(&connected.cloud, network, &connected.desired, time_scale).await.map_err(failed)?;
     let running = reload_instances(&instances, &pending).await?;
 
-    // A failed reimport stays pending, so that the next delivery repeats it.
+    // Everything is delivered now, except a failed reimport. That stays pending for the next delivery.
     pending.entries.retain(|entry| entry == BALANCER_ENTRY && reimported.is_err());
     pending.save(&target.dir)?;
     reimported.map_err(failed)?;

@@ -68,7 +68,7 @@ pub(crate) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> R
     }
     write_private(&marker_file(target), b"").map_err(crate::state::Error::from)?;
 
-    // Prometheus needs no permissions, so only the other two must stop early.
+    // Prometheus needs no permissions, so only backups and alerts must stop before `up` takes theirs away.
     let [had_backups, had_alerts, _] = before;
     let [has_backups, has_alerts, _] = after;
     Ok(JobChange {
@@ -77,7 +77,7 @@ pub(crate) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> R
     })
 }
 
-/// Brings the jobs of all instances up to date.
+/// Brings Prometheus's token and the jobs of all instances up to date, then removes the marker file.
 ///
 /// # Errors
 /// The installation failed, or a recorded change did not reach an instance. Running `up` again resumes.
@@ -95,8 +95,8 @@ pub(crate) async fn install(command: AwsCommand<'_>, connected: &AwsConnection) 
     let missed = send_command(command, connected, &script).await?;
 
     // An instance without an agent is only a warning, unless a job was switched on or off.
-    let is_tolerable = |error: &InstanceError| error.agentless && !has_switched_job;
-    if !missed.iter().all(|(_, error)| is_tolerable(error)) {
+    let is_fatal = |error: &InstanceError| has_switched_job || !error.agentless;
+    if missed.iter().any(|(_, error)| is_fatal(error)) {
         return Err(failure::from_unresponsive(Exit::Partial, &missed)
             .hint("the settings of the jobs have not reached these instances; to retry: kvctl cluster up"));
     }
@@ -106,15 +106,15 @@ pub(crate) async fn install(command: AwsCommand<'_>, connected: &AwsConnection) 
     Ok(embedded::remove(&marker_file(target))?)
 }
 
-/// Sends the jobs' settings to all instances, and returns those that did not apply them.
+/// Runs `script`, which configures the jobs, on all instances. Returns the nodes on which it did not succeed.
 async fn send_command(
     command: AwsCommand<'_>,
     connected: &AwsConnection,
     script: &str,
 ) -> Result<Vec<(NodeName, InstanceError)>, CommandError> {
     let network = &command.target.network;
-    let instances =
-        InstanceList::find(&connected.cloud, network, &connected.desired, command.session.settings.aws.haste).await;
+    let time_scale = command.session.settings.aws.haste;
+    let instances = InstanceList::find(&connected.cloud, network, &connected.desired, time_scale).await;
     let instances = instances.map_err(|failure| failure::from_call(&failure, network, DURING_UP))?;
     Ok(instances.install_jobs(script).await)
 }

@@ -46,6 +46,7 @@ pub(crate) async fn open(session: &Session, request: &ClusterRequest, port: u16)
     }
     let relay = sessions::tunnel_to_prometheus(session, &target, port).await?;
     let url = format!("http://127.0.0.1:{}/", relay.port);
+    // From here on, Ctrl-C ends the wait below instead of the process.
     session.interruption.end_orderly();
     if session.is_machine_readable() {
         session.ui.json_line(&json!({ "cluster": target.name.as_str(), "url": url }))?;

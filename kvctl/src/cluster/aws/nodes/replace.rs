@@ -74,7 +74,7 @@ pub(crate) async fn run(
     let driver = ReplacementDriver { session, target, instances, replace };
     let observation = driver.observe().await;
 
-    // The journal's unfinished batch is dropped if one of its nodes has since left the specification.
+    // The batch holds the nodes whose replacement was interrupted. It is dropped if one has left the specification.
     let has_removed_node =
         |batch: &RestartBatch| batch.names().iter().any(|node| !observation.nodes.contains_key(node));
     if journal.batch.as_ref().is_some_and(has_removed_node) {
@@ -85,7 +85,7 @@ pub(crate) async fn run(
     journal.left = order::sort_by_zone(&observation, nodes_to_roll);
 
     let defaults = RollLimits::default();
-    // `back` limits the wait for a node to return, which here includes the first boot of its new instance.
+    // A node must be `back` within the timeout, including its first boot, and then stay healthy for the `soak` time.
     let limits = RollLimits { back: timeout, soak: defaults.soak.div_f64(session.settings.aws.haste), ..defaults };
     let mut run =
         drive::RollRunner::new(session, &target.dir, &driver, RollMachine::new(journal, limits), &observation);
@@ -101,18 +101,14 @@ pub(crate) async fn run(
 
 /// Returns the journal of an interrupted replacement, or an empty one. Fails if another kind of roll is unfinished.
 fn resume_or_start_journal(target: &AwsTarget) -> Result<RollJournal, CommandError> {
+    if let Some(journal) = journal_file::load(&target.dir)? {
+        return if is_replacement(&journal) { Ok(journal) } else { Err(unfinished_error(&journal)) };
+    }
+
+    let id = format!("{ROLL_ID_PREFIX}{}", journal_file::new_id()?);
     let options = JournalOptions { start_stopped: true, ..JournalOptions::default() };
-    Ok(match journal_file::load(&target.dir)? {
-        Some(journal) if is_replacement(&journal) => journal,
-        Some(journal) => return Err(unfinished_error(&journal)),
-        None => RollJournal::new(
-            format!("{ROLL_ID_PREFIX}{}", journal_file::new_id()?),
-            journal_file::now_rfc3339(),
-            RollChange::default(),
-            options,
-            Vec::new(),
-        ),
-    })
+    let no_nodes_yet = Vec::new();
+    Ok(RollJournal::new(id, journal_file::now_rfc3339(), RollChange::default(), options, no_nodes_yet))
 }
 
 fn stopped_error(outcome: &RollOutcome, journal: &RollJournal) -> CommandError {

@@ -40,11 +40,10 @@ struct ApplyDisplay<'a> {
 
 impl ApplyDisplay<'_> {
     fn handle_event(&mut self, event: &ApplyEvent) {
-        if self.session.settings.output == OutputMode::Jsonl {
-            let written = self.session.ui.json_line(event);
-            if self.first_write_error.is_none() {
-                self.first_write_error = written.err();
-            }
+        if self.session.settings.output == OutputMode::Jsonl
+            && let Err(error) = self.session.ui.json_line(event)
+        {
+            self.first_write_error.get_or_insert(error);
         }
         if let Some(kind) = self.board.record_event(event) {
             self.draw(kind, event.at_ms);
@@ -79,13 +78,13 @@ impl ApplyDisplay<'_> {
     }
 
     /// Marks the summary line as done or failed. Returns the error from writing the event stream, if any.
-    fn end(self) -> Option<CommandError> {
+    fn end(self) -> Result<(), CommandError> {
         match &self.summary_line {
             Some(summary_line) if self.board.is_done() => summary_line.done(&self.board.total()),
             Some(summary_line) => summary_line.failed(&self.board.total()),
             None => {}
         }
-        self.first_write_error
+        self.first_write_error.map_or(Ok(()), Err)
     }
 }
 
@@ -120,35 +119,34 @@ pub(crate) async fn apply_plan_with_wait_flag(
     session.interruption.end_orderly();
     let options = new_apply_options(target, timeout)?;
 
-    let shows_total = session.ui.is_short(Stream::Stderr) && !plan.is_empty();
+    let has_summary_line = session.ui.is_short(Stream::Stderr) && !plan.is_empty();
     let display = Mutex::new(ApplyDisplay {
         session,
         progress: session.ui.progress(),
         board: PlanProgress::new(plan),
         tasks: BTreeMap::new(),
-        summary_line: shows_total.then(|| session.ui.progress().task("resources")),
+        summary_line: has_summary_line.then(|| session.ui.progress().task("resources")),
         first_write_error: None,
     });
     let mut sink = |event: ApplyEvent| display.lock().handle_event(&event);
     let interrupted = session.interruption.wait();
     let work = Box::pin(apply::apply_plan(&connected.cloud, plan, &run_clock, &options, interrupted, &mut sink));
-    let ticking = Box::pin(async {
+    let redraw_forever = Box::pin(async {
         loop {
             clock::sleep(REDRAW_INTERVAL).await;
             let now_ms = u64::try_from(run_clock.now().as_millis()).unwrap_or(u64::MAX);
             let mut display = display.lock();
             display.tick(now_ms);
-            awaits_targets.store(display.board.active_kinds() == [Kind::TargetRegistration], Ordering::Relaxed);
+            let only_targets_remain = display.board.active_kinds() == [Kind::TargetRegistration];
+            awaits_targets.store(only_targets_remain, Ordering::Relaxed);
         }
     });
-    let outcome = match select(work, ticking).await {
+    let outcome = match select(work, redraw_forever).await {
         Either::Left((outcome, _)) => outcome,
         Either::Right((never, _)) => never,
     };
 
-    if let Some(error) = display.into_inner().end() {
-        return Err(error);
-    }
+    display.into_inner().end()?;
     let outcome = outcome.map_err(|error| CommandError::failed(error.to_string()).hint("this plan was not started"))?;
     if let Some(error) = failure::from_outcome(&outcome, resume, &target.network) {
         return Err(error);

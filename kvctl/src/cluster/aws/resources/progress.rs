@@ -61,7 +61,7 @@ impl PlanProgress {
         Self { rows }
     }
 
-    /// Records an event and returns the resource kind whose line changed.
+    /// Records an event and returns the resource kind whose line changed, or `None` for an event of the whole plan.
     pub(crate) fn record_event(&mut self, event: &ApplyEvent) -> Option<Kind> {
         let subject = event.subject.as_ref()?;
         let row = self.rows.get_mut(&subject.key.kind)?;
@@ -79,8 +79,7 @@ impl PlanProgress {
                 row.waits.insert(step, StepWait { resource: subject.name.clone(), detail, since_ms });
             }
             ApplyEventKind::Blocked { holders, since_ms, .. } => {
-                let first_holder =
-                    holders.first().map_or("an unidentified resource".to_owned(), |holder| holder.what.clone());
+                let first_holder = holders.first().map_or("an unidentified resource", |holder| holder.what.as_str());
                 let more = if holders.len() > 1 { format!(" and {} more", holders.len() - 1) } else { String::new() };
                 let resource = format!("{}, in use by {first_holder}{more}", subject.name);
                 row.waits.insert(step, StepWait { resource, detail: String::new(), since_ms: *since_ms });
@@ -98,6 +97,7 @@ impl PlanProgress {
                 row.waits.remove(&step);
                 row.failed = true;
             }
+            // The run is stopping, and leaves this step to the next run.
             ApplyEventKind::Left { .. } => {
                 row.waits.remove(&step);
             }
@@ -120,7 +120,8 @@ impl PlanProgress {
         let longest_wait = row.waits.values().min_by_key(|wait| wait.since_ms);
         if let Some(StepWait { resource, detail, since_ms }) = longest_wait {
             let seconds = now_ms.saturating_sub(*since_ms) / 1000;
-            let space = if detail.is_empty() || detail.ends_with('(') { "" } else { " " };
+            let follows_parenthesis = detail.is_empty() || detail.ends_with('(');
+            let space = if follows_parenthesis { "" } else { " " };
             text.push_str(&format!(", waiting for {resource} ({detail}{space}{seconds} s)"));
             if row.waits.len() > 1 {
                 text.push_str(&format!(" and {} more", row.waits.len() - 1));

@@ -35,7 +35,7 @@ pub(crate) struct Remains {
 }
 
 impl Remains {
-    /// Determines what will stay of `observed`. `keeps_other_bucket` is true if a bucket with backups stays.
+    /// Finds the volumes and state that `down` keeps. `keeps_other_bucket` is true if a bucket with backups stays too.
     pub(crate) async fn find(
         transaction: &Transaction,
         observed: &ObservedCluster,
@@ -47,6 +47,7 @@ impl Remains {
         }
         let own = observed.found.iter().filter(|found| found.cluster() == Some(observed.cluster.as_str()));
         let volume_gib = own.map(|found| if let Spec::Volume(volume) = &found.spec { volume.gib } else { 0 }).sum();
+
         let state::StoredState { bucket, secrets } = transaction.stored_state().await;
         let secret_count = u32::try_from(secrets.len()).unwrap_or(u32::MAX);
         let monthly_cost = pricing::monthly_cost_of_kept(volume_gib, secret_count);
@@ -73,7 +74,7 @@ impl Remains {
     }
 }
 
-/// Says which resources a failed `up` leaves running, and what they cost.
+/// Says which resources a failed `up` leaves running, and what they cost. Says nothing if they are all free.
 pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &AwsConnection) {
     let AwsCommand { session, target, .. } = command;
     let region = target.network.region();

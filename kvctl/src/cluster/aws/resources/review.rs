@@ -11,10 +11,10 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
-/// Warns of the specification's risks, and announces the [`RoleUpgrade`], which is no step of the plan.
+/// Warns of the specification's risks, and announces an upgrade of the nodes' IAM role, which no plan shows.
 ///
 /// # Errors
-/// A new cluster has a name with which one cluster's policy reaches another (exit 13).
+/// The cluster is new, and its name would let one cluster's IAM policy reach another's resources (exit 13).
 pub(crate) fn review_cluster(
     session: &Session,
     target: &AwsTarget,

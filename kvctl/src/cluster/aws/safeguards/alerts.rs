@@ -14,7 +14,8 @@ use crate::cluster::aws::nodes::maintenance::{MaintenanceReport, NoticeKind};
 use crate::error::CommandError;
 use crate::session::Session;
 
-/// Applies the [`RoleUpgrade`], if one is due. A failure is only a warning, because operators may not change roles.
+/// Lets an older IAM role of the nodes start instances that EC2 has retired. A failure is only a warning, because the
+/// operator may lack the permission to change roles.
 pub(crate) async fn upgrade_nodes_role(session: &Session, network: &Network, connected: &AwsConnection) {
     // The upgrade concerns only the role that kvctl creates for a cluster with alerts.
     let has_own_role = network.existing().instance_profile.is_none();
@@ -83,7 +84,8 @@ pub(crate) fn add_unconfirmed_notice(report: &mut MaintenanceReport, observed: &
     }
 }
 
-/// Removes the cluster's topic from `observed` if `down` must keep it for the subscriptions that users added.
+/// Removes the cluster's topic from `observed`, so that `down` keeps it, if users have added subscriptions to it.
+/// Returns the note that says so. With `delete_data` the topic is never kept.
 pub(crate) async fn keep_topic(
     target: &AwsTarget,
     connected: &AwsConnection,

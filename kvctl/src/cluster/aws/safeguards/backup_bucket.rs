@@ -51,16 +51,17 @@ impl BackupBucket {
         Ok(())
     }
 
+    /// Connects to the bucket `name`. The AWS configuration's region takes precedence over the cluster's.
     pub(crate) async fn connect(session: &Session, name: &str) -> Result<Self, CommandError> {
-        let (cluster_region, cluster_profile) =
-            session.aws_access.clone().or_else(|| access_of_context(session)).unzip();
+        let cluster_access = session.aws_access.clone().or_else(|| access_of_context(session));
+        let (cluster_region, cluster_profile) = cluster_access.unzip();
         let region = aws::configured_region().await.or(cluster_region);
         let mut options = AwsOptions::new(region.as_deref().unwrap_or(FALLBACK_REGION));
         options.profile = cluster_profile.flatten();
         crate::cluster::aws::account::connection::apply_settings(session, &mut options);
-        let objects = BucketClient::connect(options, name).await;
-        let objects = objects.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
-        Ok(Self { name: name.to_owned(), objects: Rc::new(objects) })
+        let client = BucketClient::connect(options, name).await;
+        let client = client.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
+        Ok(Self { name: name.to_owned(), objects: Rc::new(client) })
     }
 
     /// The keys directly under a prefix, each with the time of its last write in seconds since 1970 and its size.

@@ -58,23 +58,23 @@ struct AwsDownReport<'a> {
 
 pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Result<Exit, CommandError> {
     let AwsCommand { session, target, transaction } = command;
+    let DownOptions { delete_data, dry_run, timeout, .. } = *options;
     let began = clock::monotonic_now();
     let connected = target.connect_without_binary(session).await?;
     let find_remains = async |observed: &ObservedCluster, plan: &Plan| {
         let keeps_bucket = kept_resources(plan).contains_key(&Kind::Bucket);
-        Remains::find(transaction, observed, options.delete_data, keeps_bucket).await
+        Remains::find(transaction, observed, delete_data, keeps_bucket).await
     };
-    if options.dry_run {
-        let (observed, plan) = plan_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
+    if dry_run {
+        let (observed, plan) = plan_removal(target, &connected, delete_data, CommandStage::Untouched).await?;
         return print_plan(session, &plan, &find_remains(&observed, &plan).await);
     }
 
     ClusterDir::ensure_dir(target.dir.root())?;
     let lock = target.dir.lock()?;
-    let (observed, mut plan) =
-        plan_remaining_removal(target, &connected, options.delete_data, CommandStage::Untouched).await?;
+    let (observed, mut plan) = plan_settled_removal(target, &connected, delete_data, CommandStage::Untouched).await?;
     if !plan.is_empty() {
-        confirm_removal(command, &connected, &plan, options).await?;
+        confirm_removal(command, &connected, &plan, delete_data).await?;
     }
 
     // Resources may become visible late, so the removal is planned again until nothing is left.
@@ -88,22 +88,21 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
         }
         let stage = if rounds == 1 { CommandStage::Untouched } else { AFTER_CHANGES };
         failure::refuse_blocked(&plan, AwsEngine::Sdk, stage)?;
-        let time_left =
-            options.timeout.unwrap_or(DEFAULT_TIMEOUT).saturating_sub(clock::monotonic_now().duration_since(began));
+        let time_left = timeout.unwrap_or(DEFAULT_TIMEOUT).saturating_sub(clock::monotonic_now().duration_since(began));
         deleted += apply_plan(command, &connected, &plan, time_left, "kvctl cluster down").await?;
-        (_, plan) = plan_remaining_removal(target, &connected, options.delete_data, AFTER_CHANGES).await?;
+        (_, plan) = plan_settled_removal(target, &connected, delete_data, AFTER_CHANGES).await?;
     }
 
     let kept = kept_resources(&plan);
     for bucket in kept.get(&Kind::Bucket).into_iter().flatten() {
         // If there was nothing to delete, the cluster's lock in AWS has not been taken yet.
-        transaction.lock_for_cleanup(options.delete_data).await?;
+        transaction.lock_for_cleanup(delete_data).await?;
         kept_bucket::delete_managed_contents(session, target, &connected, bucket, AFTER_CHANGES).await?;
     }
 
     // `delete_state` locks the cluster's directory itself.
     drop(lock);
-    if options.delete_data {
+    if delete_data {
         Box::pin(transaction.delete_state()).await?;
     }
 
@@ -113,7 +112,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
         deleted,
         kept,
         remains: find_remains(&observed, &plan).await,
-        data_deleted: options.delete_data,
+        data_deleted: delete_data,
         calls: connected.cloud.clients().log().count(),
         seconds: clock::monotonic_now().duration_since(began).as_secs_f64(),
     };
@@ -126,7 +125,7 @@ async fn confirm_removal(
     command: AwsCommand<'_>,
     connected: &AwsConnection,
     plan: &Plan,
-    options: &DownOptions,
+    delete_data: bool,
 ) -> Result<(), CommandError> {
     let AwsCommand { session, target, .. } = command;
     failure::refuse_blocked(plan, AwsEngine::Sdk, CommandStage::Untouched)?;
@@ -139,7 +138,7 @@ async fn confirm_removal(
     }
 
     // The resources may have changed while the prompt was open.
-    let (observed, _) = plan_removal(target, connected, options.delete_data, CommandStage::Untouched).await?;
+    let (observed, _) = plan_removal(target, connected, delete_data, CommandStage::Untouched).await?;
     plan.check(&observed).map_err(|stale| {
         CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; run the command again")
     })
@@ -165,7 +164,7 @@ async fn plan_removal(
 }
 
 /// Plans the removal. An empty plan is returned only after [`REQUIRED_EMPTY_OBSERVATIONS`] observations agree.
-async fn plan_remaining_removal(
+async fn plan_settled_removal(
     target: &AwsTarget,
     connected: &AwsConnection,
     delete_data: bool,

@@ -58,6 +58,7 @@ enum PlanVerdict {
     Blocked,
 }
 
+/// Prints the plan and saves it to `out`. The exit code says whether it is incomplete, blocked, or has changes.
 pub(crate) async fn run(
     session: &Session,
     target: &AwsTarget,
@@ -67,14 +68,14 @@ pub(crate) async fn run(
     let connected = target.connect(session, options.kvnode.as_deref()).await?;
     let mut pending = PendingChange::observe(session, target, &connected, options).await?;
     pending.run_preflight(target, &connected, options).await;
-    let ObservedPlan { observed, plan, calls, at } = &pending.resources;
+    let ObservedPlan { observed, plan, calls, at: read_at } = &pending.resources;
 
     let document = AwsPlanReport {
         cluster: &plan.cluster,
         account: &connected.caller.account,
         region: target.network.region(),
         verdict: verdict(&pending),
-        read_at: at,
+        read_at,
         calls: *calls,
         preflight: pending.preflight.as_ref(),
         cost: pricing::estimate(target.network.region(), connected.desired.iter()),
@@ -93,8 +94,8 @@ pub(crate) async fn run(
     lost_data::warn(session, target, observed)?;
 
     if let Some(path) = out {
-        let text = plan.to_json().map_err(|error| CommandError::failed("cannot write the plan").because(&error))?;
-        write_private(path, text.as_bytes())
+        let json = plan.to_json().map_err(|error| CommandError::failed("cannot write the plan").because(&error))?;
+        write_private(path, json.as_bytes())
             .map_err(|error| CommandError::failed(format!("cannot write {}", path.display())).because(&error))?;
         session.ui.note(format!("saved the plan to {}; to apply it: kvctl cluster up --plan {0}", path.display()));
     }

@@ -66,7 +66,7 @@ impl<'a> SdkEngine<'a> {
         Ok(Self { command, options, connected, began, steps_done: Cell::new(0), _lock: command.target.dir.lock()? })
     }
 
-    /// Applies and plans repeatedly, and returns the empty plan with its notes.
+    /// Applies and plans until the plan is empty, and returns it. Fails after [`MAX_ROUNDS`], or at too risky a plan.
     async fn converge(&self, mut plan: Plan, boots: &BootMonitor<'_>) -> Result<Plan, CommandError> {
         let AwsCommand { session, target, .. } = self.command;
         // The operator confirmed only the first plan. `--yes` covers a disruptive follow-up, unless that plan was saved.
@@ -94,7 +94,7 @@ impl<'a> SdkEngine<'a> {
 
     /// Applies `plan`. A failed boot ends it early if all that remains is the wait for healthy load balancer targets.
     async fn apply_once(&self, plan: &Plan, boots: &BootMonitor<'_>) -> Result<(), CommandError> {
-        // The running plan sets this flag, and the boot monitor reads it.
+        // The running plan sets this flag once only the wait for targets remains.
         let wait_flag = &AtomicBool::default();
         let only_awaits_targets = || wait_flag.load(Ordering::Relaxed);
         let work =
@@ -129,7 +129,7 @@ impl StageEngine for SdkEngine<'_> {
     async fn apply_stage(&self, command: AwsCommand<'_>, scope: StageScope<'_>) -> Result<(), CommandError> {
         let target = command.target;
         let connected = &target.connect(command.session, self.options.kvnode.as_deref()).await?;
-        // This returns two plans from a fresh observation: the stage, and the removal of the retired nodes' data.
+        // Each call observes again, and plans both the stage and the removal of the data of nodes that left the ring.
         let plan_stage = async || {
             let ObservedPlan { observed, plan, .. } = observe::plan(target, connected, DURING_UP).await?;
             failure::refuse_blocked(&plan, AwsEngine::Sdk, DURING_UP)?;
@@ -146,9 +146,9 @@ impl StageEngine for SdkEngine<'_> {
         // are applied first.
         if !scope.retired.is_empty() {
             let (stage, _) = plan_stage().await?;
-            let changes = stage.without_deletions();
-            if !changes.is_empty() {
-                apply_plan(command, connected, &changes, self.timeout(), UP_COMMAND).await?;
+            let other_changes = stage.without_deletions();
+            if !other_changes.is_empty() {
+                apply_plan(command, connected, &other_changes, self.timeout(), UP_COMMAND).await?;
             }
         }
 
@@ -171,6 +171,7 @@ impl Engine for SdkEngine<'_> {
         self.options.plan.as_deref().map(|path| load_saved_plan(path, current)).transpose()
     }
 
+    /// Returns the plan that the operator has confirmed, or `None` if there is nothing to change.
     async fn propose(&self, pending: &PendingChange<'_>) -> Result<Option<Plan>, CommandError> {
         let AwsCommand { session, target, .. } = self.command;
         let plan = &pending.resources.plan;
@@ -190,6 +191,7 @@ impl Engine for SdkEngine<'_> {
         Ok(Some(plan.clone()))
     }
 
+    /// Applies what the stages of a node change have left of `plan`. The returned plan has notes, but no steps.
     async fn apply(&self, plan: &Plan, stages: StagesOutcome, boots: &BootMonitor<'_>) -> Result<Plan, CommandError> {
         if stages == StagesOutcome::NotStaged {
             return self.converge(plan.clone(), boots).await;

@@ -63,7 +63,7 @@ impl TerraformPlan {
     }
 }
 
-/// Takes kvctl's own steps, corrects Terraform's state, and applies Terraform's plan.
+/// Writes tokens, repairs instances and creates alarms through the SDK, corrects the state, and then runs Terraform.
 pub(super) async fn run(
     command: AwsCommand<'_>,
     driver: &TerraformDriver<'_>,
@@ -99,9 +99,7 @@ pub(super) async fn run(
 /// A long token list spans several parameters. Terraform writes only the first, so kvctl writes the others.
 async fn write_remaining_token_parts(driver: &TerraformDriver<'_>) -> Result<(), CommandError> {
     let written = driver.connected.cloud.continue_tokens(&driver.connected.managed_resources()).await;
-    written.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))?;
-
-    Ok(())
+    written.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))
 }
 
 /// Applies `planned`, with one retry for a race in EC2: Terraform tags the default security group and at once revokes
@@ -124,8 +122,9 @@ async fn apply_retrying_late_tag(
     }
     driver.session.ui.note(format!("{explanation}; trying again"));
     clock::sleep(TAG_PROPAGATION.div_f64(driver.session.settings.aws.haste)).await;
-    let rest = Box::pin(plan_again(driver, planned, &[])).await?;
-    driver.apply(command.transaction, "apply", &rest, |_| ()).await
+    let no_replacements = &[];
+    let rest = Box::pin(plan_again(driver, planned, no_replacements)).await?;
+    driver.apply(command.transaction, "apply", &rest, |_error| ()).await
 }
 
 /// Returns a plan that runs these `steps` of `plan` in any order, or `None` if there are none.
@@ -179,8 +178,8 @@ async fn plan_again(
         // security group is harmless, because Terraform never deletes that group.
         let is_harmless =
             change.kind == DEFAULT_GROUP_TYPE || matches!(change.deed, ChangeAction::Update | ChangeAction::Import);
-        let shown = &confirmed.changes.changes;
-        shown.iter().any(|earlier| earlier.address == change.address && (earlier.deed == change.deed || is_harmless))
+        let mut shown = confirmed.changes.changes.iter().filter(|earlier| earlier.address == change.address);
+        shown.any(|earlier| earlier.deed == change.deed || is_harmless)
     };
     if let Some(change) = planned.changes.changes.iter().find(|change| !is_confirmed(change)) {
         let message = format!("{} has changed since the plan was shown", change.address);

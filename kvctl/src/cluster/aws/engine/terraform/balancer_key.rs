@@ -29,7 +29,7 @@ pub(super) async fn recover(
 
     let bytes = bucket.read(connected.cloud.clients(), state_key, MAX_STATE_BYTES).await;
     let bytes = bytes.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
-    // An absent or malformed state becomes `null`, in which nothing is found.
+    // An absent or malformed state becomes `null`, in which nothing is found, so nothing is restored.
     let state: Value = serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default();
     let resources = state["resources"].as_array().into_iter().flatten();
     let mut certificates = resources.filter(|resource| resource["type"] == "aws_acm_certificate");

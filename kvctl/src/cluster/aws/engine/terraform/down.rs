@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use infra::observed::ObservedResource;
+use infra::observed::{ObservedCluster, ObservedResource};
 use infra::plan::{Plan, PlanNote, StepAction};
 use infra::provider::aws::StateBucketStatus;
 use infra::resource::Kind;
@@ -22,7 +22,6 @@ use super::{failure, output, validation_record};
 use crate::cluster::aws::account::connection::AwsTarget;
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::resources::apply::apply_plan;
-use crate::cluster::aws::resources::observe::ObservedPlan;
 use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::remains::Remains;
 use crate::cluster::aws::resources::{kept_bucket, short_plan};
@@ -106,16 +105,12 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
     let setup = TerraformSetup { terraform, kvnode: BinaryUse::None, timeout: options.timeout };
     let driver = TerraformDriver::begin(session, target, setup).await?;
 
-    let mut current = driver.observe(CommandStage::Untouched).await?;
-    let kept = exclude_kept(&driver, &mut current, options.delete_data, CommandStage::Untouched).await?;
-    let keep_data = !options.delete_data;
-    let removal = Plan::removal_as(TERRAFORM, &current.observed, keep_data);
-    aws_failure::refuse_blocked(&removal, AwsEngine::Terraform, CommandStage::Untouched)?;
+    let removal = plan_removal(&driver, options.delete_data, CommandStage::Untouched).await?;
     let has_state_bucket = driver.bucket_status().await? != StateBucketStatus::Absent;
-    let destroy_plan = plan_destroy(&driver, &current, &removal, kept, options.delete_data, has_state_bucket).await?;
+    let destroy_plan = plan_destroy(&driver, &removal, options.delete_data, has_state_bucket).await?;
 
     let keeps_bucket = !destroy_plan.kept_buckets.is_empty();
-    let mut remains = Remains::find(transaction, &current.observed, options.delete_data, keeps_bucket).await;
+    let mut remains = Remains::find(transaction, &removal.observed, options.delete_data, keeps_bucket).await;
     if has_state_bucket {
         remains.state_buckets.push(driver.bucket.name.clone());
     }
@@ -125,15 +120,15 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
 
     if !destroy_plan.is_empty() {
         session.ui.note(destroy_plan.render(target.name.as_str(), session.ui.is_short(Stream::Stderr)));
-        let what = format!("This deletes {} resources of cluster {}", destroy_plan.count(), target.name);
-        session.ui.confirm(&what, target.name.as_str())?;
+        let question = format!("This deletes {} resources of cluster {}", destroy_plan.count(), target.name);
+        session.ui.confirm(&question, target.name.as_str())?;
         if has_state_bucket {
             destroy(transaction, &driver, &destroy_plan).await?;
         }
     }
 
     let kept_buckets = delete_leftovers(command, &driver, options.delete_data, &destroy_plan).await?;
-    // Each cleanup makes sure of the cluster's lock in AWS, which is not held yet if there was nothing to delete.
+    // If there was nothing to delete, the cluster's lock in AWS has not been taken yet, so each cleanup asks for it.
     for bucket in &kept_buckets {
         transaction.lock_for_cleanup(options.delete_data).await?;
         kept_bucket::delete_managed_contents(session, target, &driver.connected, bucket, AFTER_CHANGES).await?;
@@ -165,73 +160,72 @@ pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Resul
     print_report(session, &document, &target.state_entry.label)
 }
 
-/// The resources besides the volumes that no plan may delete.
-struct KeptResources {
-    buckets: Vec<PlanNote>,
-    topic: Option<PlanNote>,
+/// The SDK's plan to delete the whole cluster. `observed` and `plan` omit the kept buckets and topic.
+struct ClusterRemoval {
+    observed: ObservedCluster,
+    plan: Plan,
+    kept_buckets: Vec<PlanNote>,
+    kept_topic: Option<PlanNote>,
 }
 
-/// Removes the buckets and the topic that must stay from `current`, so that no plan deletes them, and returns them.
-async fn exclude_kept(
+/// Observes the cluster and plans its removal. Fails if the plan is blocked.
+async fn plan_removal(
     driver: &TerraformDriver<'_>,
-    current: &mut ObservedPlan,
     delete_data: bool,
     stage: CommandStage,
-) -> Result<KeptResources, CommandError> {
+) -> Result<ClusterRemoval, CommandError> {
     let TerraformDriver { target, connected, .. } = driver;
-    Ok(KeptResources {
-        buckets: kept_bucket::exclude(target, connected, &mut current.observed, delete_data, stage).await?,
-        topic: alerts::keep_topic(target, connected, &mut current.observed, delete_data, stage).await?,
-    })
+    let mut observed = driver.observe(stage).await?.observed;
+    let kept_buckets = kept_bucket::exclude(target, connected, &mut observed, delete_data, stage).await?;
+    let kept_topic = alerts::keep_topic(target, connected, &mut observed, delete_data, stage).await?;
+    let keep_data = !delete_data;
+    let plan = Plan::removal_as(TERRAFORM, &observed, keep_data);
+    aws_failure::refuse_blocked(&plan, AwsEngine::Terraform, stage)?;
+    Ok(ClusterRemoval { observed, plan, kept_buckets, kept_topic })
 }
 
-/// Divides `removal`, the SDK's plan for the whole cluster, into what Terraform destroys and what kvctl deletes.
+/// Divides `removal` into what Terraform destroys and what kvctl deletes. Without a state bucket, kvctl deletes it all.
 async fn plan_destroy(
     driver: &TerraformDriver<'_>,
-    current: &ObservedPlan,
-    removal: &Plan,
-    KeptResources { buckets: kept_buckets, topic: kept_topic }: KeptResources,
+    removal: &ClusterRemoval,
     delete_data: bool,
     has_state_bucket: bool,
 ) -> Result<DestroyPlan, CommandError> {
-    let mut changes = TerraformChanges::default();
-    let mut detached = Vec::new();
-    let mut destroyed = BTreeSet::new();
-    if has_state_bucket {
+    let (ids_in_state, mut changes) = if has_state_bucket {
         driver.write_variables_to_destroy()?;
         driver.init(StateSource::Bucket).await?;
         let planned = driver.plan(PlanMode::Destroy).await?;
-        destroyed = destroyed_ids(&planned);
-        changes = planned.changes;
-
-        // Detached resources are removed from Terraform's state first, so that it does not destroy them.
-        let must_detach = |address: &String| {
-            validation_record::is_record(address)
-                || (kept_topic.is_some() && address.contains(".aws_sns_topic."))
-                || DETACHED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
-        };
-        detached = changes.changes.iter().map(|change| change.address.clone()).filter(must_detach).collect();
-        changes.changes.retain(|change| !detached.contains(&change.address));
-    }
-
-    // kvctl deletes what Terraform does not know, and the volumes and buckets, which leave Terraform's state first.
-    let is_own = |found: &ObservedResource| found.cluster() == Some(current.observed.cluster.as_str());
-    let is_leftover = |found: &ObservedResource| {
-        matches!(found.kind(), Kind::Volume | Kind::Bucket) || !destroyed.contains(&found.id)
+        (destroyed_ids(&planned), planned.changes)
+    } else {
+        (BTreeSet::new(), TerraformChanges::default())
     };
-    let deletions = removal.steps.iter().filter_map(|step| match &step.action {
-        StepAction::Delete { found } if is_own(found) && is_leftover(found) => {
+
+    // Detached resources are removed from Terraform's state first, so that it does not destroy them.
+    let must_detach = |address: &String| {
+        validation_record::is_record(address)
+            || (removal.kept_topic.is_some() && address.contains(".aws_sns_topic."))
+            || DETACHED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
+    };
+    let detached = changes.changes.iter().map(|change| change.address.clone()).filter(must_detach).collect();
+    changes.changes.retain(|change| !must_detach(&change.address));
+
+    let is_own = |found: &ObservedResource| found.cluster() == Some(removal.observed.cluster.as_str());
+    let mut leftovers = Vec::new();
+    for step in &removal.plan.steps {
+        let StepAction::Delete { found } = &step.action else { continue };
+        let is_left_to_kvctl = matches!(found.kind(), Kind::Volume | Kind::Bucket) || !ids_in_state.contains(&found.id);
+        if is_own(found) && is_left_to_kvctl {
             let name = format!("{} {}", step.kind().noun(), step.name);
             let reason = format!("{}, {}", found.id, step.because);
-            Some((name, reason))
+            leftovers.push((name, reason));
         }
-        _ => None,
-    });
+    }
 
-    let own_volumes = current.observed.of(Kind::Volume).filter(|found| is_own(found));
+    let own_volumes = removal.observed.of(Kind::Volume).filter(|found| is_own(found));
     let mut kept_volumes = if delete_data { Vec::new() } else { own_volumes.map(|found| found.name.clone()).collect() };
     kept_volumes.sort();
-    Ok(DestroyPlan { changes, detached, leftovers: deletions.collect(), kept_volumes, kept_buckets, kept_topic })
+    let (kept_buckets, kept_topic) = (removal.kept_buckets.clone(), removal.kept_topic.clone());
+    Ok(DestroyPlan { changes, detached, leftovers, kept_volumes, kept_buckets, kept_topic })
 }
 
 /// Returns the AWS ids and ARNs of the resources that a plan destroys.
@@ -277,13 +271,9 @@ async fn delete_leftovers(
 ) -> Result<Vec<String>, CommandError> {
     let target = driver.target;
     for _ in 0..MAX_ROUNDS {
-        let mut current = driver.observe(AFTER_CHANGES).await?;
-        let buckets = exclude_kept(driver, &mut current, delete_data, AFTER_CHANGES).await?.buckets;
-        let keep_data = !delete_data;
-        let plan = Plan::removal_as(TERRAFORM, &current.observed, keep_data);
-        aws_failure::refuse_blocked(&plan, AwsEngine::Terraform, AFTER_CHANGES)?;
+        let ClusterRemoval { plan, kept_buckets, .. } = plan_removal(driver, delete_data, AFTER_CHANGES).await?;
         if plan.is_empty() {
-            return Ok(buckets.into_iter().map(|bucket| bucket.name).collect());
+            return Ok(kept_buckets.into_iter().map(|bucket| bucket.name).collect());
         }
         apply_plan(command, &driver.connected, &plan, driver.time_left(), COMMAND).await?;
     }
@@ -302,6 +292,7 @@ async fn delete_remote_state(driver: &TerraformDriver<'_>) -> Result<(), Command
     cleared.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))
 }
 
+/// Prints a dry run. The exit code is `Findings` if there is something to delete.
 fn print_plan(
     session: &Session,
     target: &AwsTarget,

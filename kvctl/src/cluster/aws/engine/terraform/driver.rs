@@ -106,6 +106,7 @@ impl<'a> TerraformDriver<'a> {
         Self::open(command.session, command.target, setup, |_| Ok(None)).await
     }
 
+    /// Finds Terraform, connects to AWS and prepares the workspace. The driver holds any lock that `take_lock` returns.
     async fn open(
         session: &'a Session,
         target: &'a AwsTarget,
@@ -115,9 +116,9 @@ impl<'a> TerraformDriver<'a> {
         let began = clock::monotonic_now();
         enforce_loopback_only(session)?;
         let settings = &session.settings;
-        let named = setup.terraform.or(settings.terraform.as_deref());
+        let explicit_path = setup.terraform.or(settings.terraform.as_deref());
         let profile = target.network.draft().profile.as_deref();
-        let binary = TerraformBinary::find(named, &settings.search_path, profile).await;
+        let binary = TerraformBinary::find(explicit_path, &settings.search_path, profile).await;
         let binary = binary.map_err(|error| failure::from_terraform(&error, "version"))?;
         let binary = binary.with_provider_version(settings.aws.terraform_provider.as_deref());
 
@@ -248,9 +249,10 @@ impl<'a> TerraformDriver<'a> {
         let compared = ResourceComparison::of(&desired, observed);
         let state = if source == StateSource::Bucket { self.state_list().await? } else { Vec::new() };
 
+        // An existing backup bucket stays even if backups are now off.
         self.workspace.keep_backup_bucket(&state).map_err(failed)?;
-        // An older role of the nodes lacks the permission to start retired instances. Terraform must not add it,
-        // because the operator may not be allowed to change a role.
+        // An older role of the nodes lacks the permission to start instances that EC2 has retired. Terraform must not
+        // add it, because the operator may not be allowed to change a role.
         let is_role_current = RoleUpgrade::find(&desired, observed).is_none();
         self.workspace.set_start_retired(is_role_current).map_err(failed)?;
 
@@ -278,7 +280,7 @@ impl<'a> TerraformDriver<'a> {
     }
 
     /// Applies a plan. After the first Ctrl-C, running operations still finish. `operation` is `apply` or `destroy`,
-    /// and selects the command that a failure advises. `inspect` sees Terraform's own error.
+    /// and selects the command that a failure advises. `on_error` gets Terraform's error before it is converted.
     ///
     /// # Errors
     /// See [`TerraformWorkspace::apply`].
@@ -287,13 +289,13 @@ impl<'a> TerraformDriver<'a> {
         transaction: &Transaction,
         operation: &'static str,
         planned: &TerraformPlanFile,
-        inspect: impl FnOnce(&crate::provider::terraform::Error),
+        on_error: impl FnOnce(&crate::provider::terraform::Error),
     ) -> Result<(), CommandError> {
         transaction.checkpoint().await?;
         self.session.interruption.end_orderly();
         let total = planned.changes.steps();
         self.with_progress(operation, total, async |control| {
-            self.workspace.apply(&planned.file, control).await.inspect_err(inspect)
+            self.workspace.apply(&planned.file, control).await.inspect_err(on_error)
         })
         .await
     }
@@ -303,7 +305,7 @@ impl<'a> TerraformDriver<'a> {
     ///
     /// # Errors
     /// The state or the workspace cannot be changed.
-    pub(super) async fn release_nodes(
+    pub(super) async fn stop_managing_nodes(
         &mut self,
         transaction: &Transaction,
         nodes: &[NodeName],
@@ -339,7 +341,7 @@ impl<'a> TerraformDriver<'a> {
             .await
     }
 
-    /// Runs a workspace operation on `total` resources and shows its progress.
+    /// Runs `work` on `total` resources and shows its progress. `name` is the operation in the display and in errors.
     pub(super) async fn with_progress<T>(
         &self,
         name: &'static str,
@@ -348,9 +350,9 @@ impl<'a> TerraformDriver<'a> {
     ) -> Result<T, CommandError> {
         let mut display = TerraformDisplay::new(self.session, name, total);
         let heartbeats = display.heartbeats();
-        let interrupted = || self.session.interruption.is_requested();
+        let is_stop_requested = || self.session.interruption.is_requested();
         let mut sink = |event: &infra::terraform::TerraformEvent| display.handle_event(event);
-        let mut control = RunControl { sink: &mut sink, asked: &interrupted, deadline: Some(self.deadline) };
+        let mut control = RunControl { sink: &mut sink, asked: &is_stop_requested, deadline: Some(self.deadline) };
         let result = tokio::select! {
             result = work(&mut control) => result,
             never = heartbeats => match never {},

@@ -45,8 +45,8 @@ const fn resume_command(command: &str) -> &'static str {
 /// Converts the failure of a Terraform `command`, for example `apply`, into a command error.
 pub(crate) fn from_terraform(error: &Error, command: &'static str) -> CommandError {
     match error {
-        Error::NoProgram { named } => {
-            let exit = if named.is_some() { Exit::Usage } else { Exit::Error };
+        Error::NoProgram { named: explicit_path } => {
+            let exit = if explicit_path.is_some() { Exit::Usage } else { Exit::Error };
             with_install_hints(CommandError::new(exit, error.to_string()))
         }
         Error::TooOld { .. } | Error::Unusable { .. } => with_install_hints(CommandError::failed(error.to_string())),
@@ -54,14 +54,14 @@ pub(crate) fn from_terraform(error: &Error, command: &'static str) -> CommandErr
             CommandError::failed(error.to_string()).because_of_source(error)
         }
         Error::Locked(lock) => state_locked_error(lock),
-        Error::Stopped { late, changed, .. } => {
-            let exit = if *late { Exit::TimedOut } else { Exit::Interrupted };
-            CommandError::new(exit, error.to_string()).hint(resume_hint(*changed, command))
+        Error::Stopped { late: timed_out, changed: has_changes, .. } => {
+            let exit = if *timed_out { Exit::TimedOut } else { Exit::Interrupted };
+            CommandError::new(exit, error.to_string()).hint(resume_hint(*has_changes, command))
         }
-        Error::Failed { diagnostics, words: output, changed, log, .. } => {
-            let exit = diagnostics_exit_code(diagnostics, *changed);
+        Error::Failed { diagnostics, words: output, changed: has_changes, log, .. } => {
+            let exit = diagnostics_exit_code(diagnostics, *has_changes);
             let error = CommandError::new(exit, render_failure(error, diagnostics, output));
-            let error = error.hint(resume_hint(*changed, command));
+            let error = error.hint(resume_hint(*has_changes, command));
             if log.as_os_str().is_empty() {
                 return error;
             }

@@ -60,6 +60,18 @@ pub(super) fn print_cautions(session: &Session, pending: &PendingChange<'_>) {
     plan.openings(plan).iter().for_each(|opening| session.ui.note(format!("opens    {opening}")));
 }
 
+/// Renders the line of a plan that creates or updates the state bucket, if it needs either.
+pub(super) fn render_bucket_step(driver: &TerraformDriver<'_>, status: &StateBucketStatus) -> Option<String> {
+    let name = &driver.backend.bucket;
+    match status {
+        StateBucketStatus::Complete => None,
+        StateBucketStatus::Absent => Some(format!("  create   state bucket  {name}")),
+        StateBucketStatus::Lacks(lacks) => {
+            Some(format!("  update   state bucket  {name}  (gets {})", lacks.join(", ")))
+        }
+    }
+}
+
 /// Renders a plan as text.
 pub(super) fn render_plan(
     driver: &TerraformDriver<'_>,
@@ -73,15 +85,10 @@ pub(super) fn render_plan(
         false => driver.session.ui.paint(Tone::Warning, "CHANGES"),
     };
     let changes = &plan.file.changes;
-    let name = &driver.backend.bucket;
     let version = driver.workspace.program().version();
     let headline = format!("{word}  {}: {}      (Terraform {version})", driver.target.name, changes.verdict());
 
-    let bucket = match bucket_status {
-        StateBucketStatus::Complete => String::new(),
-        StateBucketStatus::Absent => format!("  create   state bucket  {name}\n"),
-        StateBucketStatus::Lacks(lacks) => format!("  update   state bucket  {name}  (gets {})\n", lacks.join(", ")),
-    };
+    let bucket = render_bucket_step(driver, bucket_status).map(|step| step + "\n").unwrap_or_default();
     let is_short = driver.session.ui.is_short(stream);
     let mut text = if is_short {
         let repairs = plan.repairs.as_ref().map(short_plan::render_steps).unwrap_or_default();

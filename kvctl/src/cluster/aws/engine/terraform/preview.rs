@@ -38,10 +38,10 @@ pub(crate) async fn plan(
     target: &AwsTarget,
     terraform_path: Option<&Path>,
 ) -> Result<String, CommandError> {
-    let draft = target.network.draft();
+    let profile = target.network.draft().profile.as_deref();
     let settings = &session.settings;
     let terraform_path = terraform_path.or(settings.terraform.as_deref());
-    let found = TerraformBinary::find(terraform_path, &settings.search_path, draft.profile.as_deref()).await;
+    let found = TerraformBinary::find(terraform_path, &settings.search_path, profile).await;
     let binary = found.map_err(|error| plan_error(&error))?;
     let binary = binary.with_provider_version(settings.aws.terraform_provider.as_deref());
     session.ui.note(format!("terraform {} is planning {}; nothing is created", binary.version(), target.name));
@@ -57,7 +57,7 @@ async fn run(target: &AwsTarget, binary: TerraformBinary, dir: &Path) -> Result<
     let backend = StateBackend::of(&target.network, account.as_deref().unwrap_or_default());
     let s3_path_style = false;
     let workspace = TerraformWorkspace::prepare(dir, binary, &backend, s3_path_style)?;
-    workspace.write_variables(&placeholder_variables(target, account, dir)?)?;
+    workspace.write_variables(&placeholder_variables(target, account.as_deref(), dir)?)?;
 
     let never_interrupted = || false;
     let mut control = RunControl {
@@ -71,16 +71,15 @@ async fn run(target: &AwsTarget, binary: TerraformBinary, dir: &Path) -> Result<
 }
 
 /// Builds the variables. Without `account`, Terraform uses the account of the credentials.
-fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path) -> Result<Value, Error> {
+fn placeholder_variables(target: &AwsTarget, account: Option<&str>, dir: &Path) -> Result<Value, Error> {
     let path = dir.join(PLACEHOLDER_FILE);
     ClusterDir::ensure_dir(dir)?;
     write_private(&path, PLACEHOLDER_TEXT.as_bytes()).map_err(crate::state::Error::from)?;
 
     let path = path.display().to_string();
     let sha256 = hex::encode(Sha256::digest(PLACEHOLDER_TEXT));
-    let has_account = account.is_some();
-    let files = TerraformInputs {
-        account: account.unwrap_or_default(),
+    let inputs = TerraformInputs {
+        account: account.unwrap_or_default().to_owned(),
         artifact: ArtifactFile { path: path.clone(), sha256 },
         secrets: secret_paths(&target.network).into_iter().map(|secret| (secret, path.clone())).collect(),
         secrets_version: 1,
@@ -88,13 +87,13 @@ fn placeholder_variables(target: &AwsTarget, account: Option<String>, dir: &Path
         s3_path_style: false,
     };
 
-    let mut variables = build_variables(&target.network, &files);
+    let mut variables = build_variables(&target.network, &inputs);
     let placeholder_binary = variables["artifact"].clone();
     variables["kvctl"] = placeholder_binary.clone();
     if target.network.has_prometheus() {
         variables["prometheus"] = prometheus::terraform_variable(placeholder_binary, dir)?;
     }
-    if !has_account {
+    if account.is_none() {
         variables["account"] = Value::Null;
     }
 

@@ -91,11 +91,10 @@ impl<'a> TerraformDisplay<'a> {
     }
 
     pub(super) fn handle_event(&mut self, event: &TerraformEvent) {
-        if self.session.settings.output == OutputMode::Jsonl {
-            let written = self.session.ui.json_line(event);
-            if self.first_write_error.is_none() {
-                self.first_write_error = written.err();
-            }
+        if self.session.settings.output == OutputMode::Jsonl
+            && let Err(error) = self.session.ui.json_line(event)
+        {
+            self.first_write_error.get_or_insert(error);
         }
         if let TerraformEvent::Diagnostic(diagnostic) = event
             && diagnostic.severity == DiagnosticSeverity::Warning

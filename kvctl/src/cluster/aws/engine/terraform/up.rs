@@ -85,9 +85,10 @@ impl StageEngine for TerraformEngine<'_> {
         self.options.timeout.unwrap_or(DEFAULT_TIMEOUT)
     }
 
+    /// Plans and applies one stage of a node change. It skips the abandoned nodes, which are down and leaving.
     async fn apply_stage(&self, command: AwsCommand<'_>, scope: StageScope<'_>) -> Result<(), CommandError> {
         let mut driver = TerraformDriver::for_stage(command, TerraformSetup::of_up(self.options)).await?;
-        driver.release_nodes(command.transaction, scope.abandoned).await?;
+        driver.stop_managing_nodes(command.transaction, scope.abandoned).await?;
         let current = driver.observe(AFTER_CHANGES).await?;
         let aws_has_secrets = true;
         driver.write_variables(aws_has_secrets)?;
@@ -111,7 +112,7 @@ impl Engine for TerraformEngine<'_> {
         output::print_cautions(session, pending);
         self.driver.write_variables(pending.has_parameters())?;
 
-        // The operator sees the whole plan before the first change, which is the state bucket.
+        // The real plan needs the state bucket. Setting that up is a change, so the operator first confirms a preview.
         let bucket_status = self.driver.bucket_status().await?;
         let mut confirmed = None;
         let has_saved_plan = self.options.plan.is_some();

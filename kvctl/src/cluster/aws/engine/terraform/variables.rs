@@ -64,7 +64,7 @@ pub(crate) async fn run(
 fn create_missing_secrets(target: &AwsTarget, aws_has_secrets: bool) -> Result<(), CommandError> {
     ClusterDir::ensure_dir(target.dir.root())?;
     if aws_has_secrets {
-        // An existing cluster's secrets may still be in the directory that kvctl 0.1 used.
+        // An existing cluster's secrets may still be in the legacy directory, which all clusters of one name shared.
         state_dir::copy_legacy_secrets(&target.state_entry)?;
     }
     let now = clock::wall_seconds().cast_signed();
@@ -79,8 +79,7 @@ pub(super) fn build(
     connected: &AwsConnection,
     missing: MissingSecrets<'_>,
 ) -> Result<Value, CommandError> {
-    let dir = &target.dir;
-    let network = &target.network;
+    let AwsTarget { dir, network, .. } = target;
     if let MissingSecrets::Create { aws_has_secrets } = missing {
         create_missing_secrets(target, aws_has_secrets)?;
     }
@@ -99,16 +98,9 @@ pub(super) fn build(
     let secrets_version = version_of_secrets(&files_by_parameter)?;
 
     let balancer = secrets::balancer_files(dir);
-    let (kvnode_path, _) = &connected.binary;
-    let (binary, sha256) = match missing {
-        MissingSecrets::Placeholder(placeholder) if !kvnode_path.is_file() => {
-            (placeholder.to_owned(), material::hash_file(placeholder)?)
-        }
-        _ => connected.binary.clone(),
-    };
     let inputs = TerraformInputs {
         account: connected.caller.account.clone(),
-        artifact: ArtifactFile { path: path_string(&binary), sha256 },
+        artifact: kvnode_artifact(connected, missing)?,
         secrets: files_by_parameter.iter().map(|(parameter, file)| (parameter.clone(), path_string(file))).collect(),
         secrets_version,
         certificate: CertificateFiles {
@@ -120,26 +112,36 @@ pub(super) fn build(
     };
     let mut variables = build_variables(network, &inputs);
 
-    // For a destroy plan no kvctl or Prometheus is selected. It accepts any file, so kvnode's stands in.
-    let program = |binary: &Option<HashedBinary>| {
+    // A destroy plan has no kvctl or Prometheus binary. It ignores their content, so the kvnode file stands in.
+    let binary_variable = |binary: &Option<HashedBinary>| {
         let file = binary.clone().map(|(path, sha256)| ArtifactFile { path: path_string(&path), sha256 });
         serde_json::json!(file.as_ref().unwrap_or(&inputs.artifact))
     };
     if network.has_backups() {
-        variables["kvctl"] = program(&connected.kvctl);
+        variables["kvctl"] = binary_variable(&connected.kvctl);
     }
     if network.has_prometheus() {
-        variables["prometheus"] = prometheus::terraform_variable(program(&connected.prometheus), dir.root())?;
+        variables["prometheus"] = prometheus::terraform_variable(binary_variable(&connected.prometheus), dir.root())?;
     }
 
     Ok(variables)
+}
+
+fn kvnode_artifact(connected: &AwsConnection, missing: MissingSecrets<'_>) -> Result<ArtifactFile, CommandError> {
+    let (path, sha256) = &connected.binary;
+    match missing {
+        MissingSecrets::Placeholder(placeholder) if !path.is_file() => {
+            Ok(ArtifactFile { path: path_string(placeholder), sha256: material::hash_file(placeholder)? })
+        }
+        _ => Ok(ArtifactFile { path: path_string(path), sha256: sha256.clone() }),
+    }
 }
 
 fn path_string(path: &Path) -> String {
     path.to_string_lossy().into_owned()
 }
 
-/// Returns a number that changes whenever a secret changes: the first bytes of a hash over all of them.
+/// Returns the first bytes of a hash over all secrets as a number. If a file is missing, the number is fixed.
 fn version_of_secrets(files_by_parameter: &BTreeMap<String, PathBuf>) -> Result<u64, CommandError> {
     let mut hash = Sha256::new();
     for (parameter, file) in files_by_parameter {
@@ -147,8 +149,7 @@ fn version_of_secrets(files_by_parameter: &BTreeMap<String, PathBuf>) -> Result<
         hash.update(parameter.as_bytes());
         hash.update(Sha256::digest(&bytes));
     }
-    let digest = hash.finalize();
-    Ok(digest.iter().take(VERSION_BYTES).fold(0, |number, byte| (number << 8) | u64::from(*byte)))
+    Ok(hash.finalize().iter().take(VERSION_BYTES).fold(0, |number, byte| (number << 8) | u64::from(*byte)))
 }
 
 #[cfg(test)]

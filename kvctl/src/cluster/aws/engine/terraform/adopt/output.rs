@@ -8,6 +8,7 @@ use kvnode_runtime::clock;
 use serde::Serialize;
 
 use crate::cluster::aws::engine::terraform::driver::TerraformDriver;
+use crate::cluster::aws::engine::terraform::output::render_bucket_step;
 use crate::cluster::aws::resources::overview::print_result;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
@@ -42,7 +43,7 @@ impl AdoptionCounts {
     }
 }
 
-/// Renders a takeover by Terraform as text.
+/// Renders a takeover by Terraform as text, with a note on each resource that is `made` because it cannot be imported.
 pub(super) fn takeover_text(
     driver: &TerraformDriver<'_>,
     takeover: &Takeover,
@@ -58,15 +59,7 @@ pub(super) fn takeover_text(
         driver.target.name,
     );
 
-    match bucket_status {
-        StateBucketStatus::Complete => {}
-        StateBucketStatus::Absent => text.push_str(&format!("\n  create   state bucket  {}", driver.backend.bucket)),
-        StateBucketStatus::Lacks(lacks) => {
-            let settings = lacks.join(", ");
-            text.push_str(&format!("\n  update   state bucket  {}  (gets {settings})", driver.backend.bucket));
-        }
-    }
-
+    text.extend(render_bucket_step(driver, bucket_status).map(|step| format!("\n{step}")));
     for address in &takeover.made {
         let exception = NOT_IMPORTED.iter().find(|(kind, _)| address.contains(&format!(".{kind}.")));
         let reason = exception.map_or("it is written again with the same content", |(_, reason)| reason);
@@ -76,17 +69,16 @@ pub(super) fn takeover_text(
     text
 }
 
-/// Prints a takeover by Terraform in the selected output format.
+/// Prints a takeover by Terraform. `made` lists the resources that it creates because it cannot import them.
 pub(super) fn show_takeover(
     driver: &TerraformDriver<'_>,
     takeover: &Takeover,
     bucket_status: &StateBucketStatus,
 ) -> Result<(), CommandError> {
-    let Takeover { imported, changed, made, .. } = takeover;
     let preview = AdoptionPreview {
-        imported: *imported,
-        changed: changed.len(),
-        made,
+        imported: takeover.imported,
+        changed: takeover.changed.len(),
+        made: &takeover.made,
         ..empty_preview(driver, AwsEngine::Terraform)
     };
     show(driver, takeover_text(driver, takeover, bucket_status), &preview)

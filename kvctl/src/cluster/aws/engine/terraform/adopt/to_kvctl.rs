@@ -59,11 +59,12 @@ pub(super) async fn run(
         clock::sleep((ROUND_DELAY * retries).div_f64(driver.session.settings.aws.haste)).await;
         steps = remaining_steps(driver, AFTER_CHANGES).await?;
     }
+
     if let Some(AdoptionStep::Forget { addresses }) = steps.first() {
-        let forget = driver.with_progress("forget", NO_RESOURCE_COUNT, async |control| {
+        let empty_state = driver.with_progress("forget", NO_RESOURCE_COUNT, async |control| {
             driver.workspace.state_rm(addresses, control).await
         });
-        forget.await?;
+        empty_state.await?;
         counts.forgotten = addresses.len();
     }
     save_engine(command.transaction, driver, AwsEngine::Sdk, AFTER_CHANGES).await?;

@@ -62,16 +62,16 @@ async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_ru
         driver.session.ui.confirm("This makes Terraform the manager of the cluster", driver.target.name.as_str())?;
 
         command.transaction.checkpoint().await?;
-        let checked = match facts.bucket_status {
+        let to_apply = match facts.bucket_status {
             StateBucketStatus::Complete => shown,
             _ => create_bucket_and_replan(driver, &shown).await?,
         };
 
-        let total = checked.takeover.changed.len() + checked.takeover.made.len();
+        let step_count = changed.len() + created.len();
         // From here on, the first Ctrl-C lets Terraform finish its running operations.
         driver.session.interruption.end_orderly();
-        let apply = driver.with_progress("take over", total, async |control| {
-            driver.workspace.apply(&checked.planned.file, control).await
+        let apply = driver.with_progress("take over", step_count, async |control| {
+            driver.workspace.apply(&to_apply.planned.file, control).await
         });
         apply.await?;
         verify_takeover(command, driver).await?;
@@ -93,15 +93,14 @@ async fn plan(
     let imports: Vec<(String, String)> = unimported.into_iter().map(|import| (import.address, import.id)).collect();
     let aws_has_secrets = true;
     driver.write_variables(aws_has_secrets)?;
-    // `AdoptionFacts::gather` has run `init` only if there is a bucket.
+    // `AdoptionFacts::gather` has already run `init`, unless there is no state bucket and the state is empty.
     if source == StateSource::Empty {
         driver.init(source).await?;
     }
     driver.workspace.write_imports(&imports).map_err(|error| failure::from_terraform(&error, "plan"))?;
 
     let planned = driver.plan(PlanMode::Everything).await?;
-    let takeover = Takeover::judge(&planned.json, TERRAFORM);
-    let takeover = takeover.map_err(|error| {
+    let takeover = Takeover::judge(&planned.json, TERRAFORM).map_err(|error| {
         CommandError::failed(error.to_string()).because_of_source(&error).hint("nothing was changed")
     })?;
     if !takeover.offences.is_empty() {
