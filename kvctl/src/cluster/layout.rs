@@ -86,16 +86,11 @@ impl LayoutOptions {
 
     /// Renders these options as command-line arguments. `ports` overrides port options by name.
     pub(crate) fn to_args(&self, ports: &[(&'static str, u16)]) -> Vec<String> {
-        let Self { api_port, peer_port, gossip_port, .. } = self;
         let to_text = |number: Option<u32>| number.map(|number| number.to_string());
-        let port_option = |option: &'static str, given: &Option<u16>| {
-            let replacement = ports.iter().find(|(name, _)| *name == option).map(|(_, port)| *port);
-            (option, to_text(replacement.or(*given).map(u32::from)))
-        };
         let options = [
-            port_option("api-port", api_port),
-            port_option("peer-port", peer_port),
-            port_option("gossip-port", gossip_port),
+            port_option("api-port", self.api_port, ports),
+            port_option("peer-port", self.peer_port, ports),
+            port_option("gossip-port", self.gossip_port, ports),
             ("provider", self.provider.map(|provider| provider.name().to_owned())),
             ("zones", self.zones.as_deref().map(|zones| quote_path(Path::new(zones)))),
             ("nodes-per-zone", to_text(self.nodes_per_zone.map(u32::from))),
@@ -120,18 +115,7 @@ impl LayoutOptions {
         mut draft: network::NetworkSpec,
     ) -> Result<network::NetworkSpec, CommandError> {
         if let Some(zones) = &self.zones {
-            let is_count = zones.parse::<u8>().is_ok();
-            // New zones are as large as the first old one, unless `--nodes-per-zone` overrides that below.
-            let nodes = draft.zones.first().map_or(1, |zone| zone.nodes);
-            let region = draft.region.clone();
-            let zone = |name: String| {
-                // A count yields the letters a, b, c and so on, which AWS appends to the region.
-                let name = if is_count { format!("{region}{name}") } else { name };
-                // A zone that stays keeps its addresses.
-                let known = draft.zones.iter().find(|known| known.name == name).cloned();
-                known.unwrap_or_else(|| network::AwsZoneSpec { nodes, ..network::AwsZoneSpec::new(name) })
-            };
-            draft.zones = parse_zone_names(zones)?.into_iter().map(zone).collect();
+            draft.zones = select_aws_zones(zones, &draft)?;
         }
         for zone in &mut draft.zones {
             zone.nodes = self.nodes_per_zone.unwrap_or(zone.nodes);
@@ -145,6 +129,28 @@ impl LayoutOptions {
         draft.accept_zone_outage |= self.accept_zone_outage;
         Ok(draft)
     }
+}
+
+/// Returns a port option's name and its value, which is taken from `overrides` if it is listed there.
+fn port_option(option: &'static str, given: Option<u16>, overrides: &[(&str, u16)]) -> (&'static str, Option<String>) {
+    let replacement = overrides.iter().find(|(name, _)| *name == option).map(|(_, port)| *port);
+    (option, replacement.or(given).map(|port| port.to_string()))
+}
+
+/// Returns the AWS zones that `zones`, the value of `--zones`, selects.
+fn select_aws_zones(zones: &str, draft: &network::NetworkSpec) -> Result<Vec<network::AwsZoneSpec>, CommandError> {
+    let is_count = zones.parse::<u8>().is_ok();
+    // New zones are as large as the first old one, unless `--nodes-per-zone` overrides that later.
+    let nodes = draft.zones.first().map_or(1, |zone| zone.nodes);
+    let region = &draft.region;
+    let zone_spec = |name: String| {
+        // A count yields the letters a, b, c and so on, which AWS appends to the region.
+        let name = if is_count { format!("{region}{name}") } else { name };
+        // A zone that stays keeps its addresses.
+        let known = draft.zones.iter().find(|known| known.name == name).cloned();
+        known.unwrap_or_else(|| network::AwsZoneSpec { nodes, ..network::AwsZoneSpec::new(name) })
+    };
+    Ok(parse_zone_names(zones)?.into_iter().map(zone_spec).collect())
 }
 
 /// Parses `--zones`: a count, where `3` means a, b and c, or comma-separated names.

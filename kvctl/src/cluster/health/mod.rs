@@ -90,37 +90,42 @@ pub(crate) async fn survey_nodes(clients: Vec<Client>) -> Result<HealthSurvey, E
 
 /// Asks the nodes for the cluster's health, best view first, until one responds.
 async fn assess_views(views: Vec<EndpointView>) -> Result<HealthSurvey, Error> {
-    let mut failure = Error::Unreachable { attempts: Vec::new() };
+    let mut last_error = Error::Unreachable { attempts: Vec::new() };
     let has_ring = |view: &EndpointView| view.cluster.epoch > 0;
-    let is_unformed = !views.first().is_some_and(has_ring);
+    let is_ring_formed = views.first().is_some_and(has_ring);
     // Once a ring is formed, a node that lacks it knows too little to be asked.
-    for view in views.iter().filter(|view| is_unformed || has_ring(view)) {
+    for view in views.iter().filter(|view| has_ring(view) || !is_ring_formed) {
         match view.client.health().await {
             Ok(health) => return Ok(HealthSurvey { health, views }),
-            Err(error) => failure = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(failure)
+    Err(last_error)
 }
 
 /// Fetches the nodes' views, best first: latest ring, then most peers, then oldest process (it has the most events).
+/// Nodes that fail are left out. If all fail, the last error is returned.
 async fn fetch_views(clients: Vec<Client>) -> Result<Vec<EndpointView>, Error> {
     let requests =
         clients.into_iter().map(|client| async move { Ok(EndpointView { cluster: client.cluster().await?, client }) });
     let mut views = Vec::<EndpointView>::new();
-    let mut failure = Error::Unreachable { attempts: Vec::new() };
+    let mut last_error = Error::Unreachable { attempts: Vec::new() };
     for response in join_all(requests).await {
         match response {
             // Several endpoints may lead to the same node.
             Ok(view) if views.iter().any(|known| known.cluster.this_node.id == view.cluster.this_node.id) => {}
             Ok(view) => views.push(view),
-            Err(error) => failure = error,
+            Err(error) => last_error = error,
         }
     }
 
+    sort_best_first(&mut views);
+    if views.is_empty() { Err(last_error) } else { Ok(views) }
+}
+
+fn sort_best_first(views: &mut [EndpointView]) {
     views.sort_by_key(|EndpointView { cluster, .. }| {
         let connected = cluster.nodes.iter().filter(|node| node.connected).count();
         (Reverse((cluster.epoch, connected)), cluster.this_node.started.clone())
     });
-    if views.is_empty() { Err(failure) } else { Ok(views) }
 }

@@ -41,21 +41,26 @@ fn partition_map(node: &str, change: Option<&RingChangeDocument>, partitions: &P
         change.is_some_and(|change| change.moving.iter().any(|moved| moved.partition == number && moved.to == node))
     };
     let partitions_per_column = partitions.partitions.len().div_ceil(MAX_COLUMNS).max(1);
-    let shade = |column: &[kvnode_api::types::PartitionDocument]| {
+    let symbol = |column: &[kvnode_api::types::PartitionDocument]| {
         if column.iter().any(|entry| is_incoming(entry.partition)) {
             return INCOMING_SYMBOL;
         }
         let held = column.iter().filter(|entry| entry.replicas.iter().any(|name| name == node)).count();
-        let full = SHADES.len() - 1;
-        if held == column.len() {
-            return SHADES[full];
-        }
-
-        // A partly held range must look neither empty nor full, so its level is rounded up and capped.
-        let level = (held * full).div_ceil(column.len());
-        SHADES[level.min(full - 1)]
+        shade(held, column.len())
     };
-    partitions.partitions.chunks(partitions_per_column).map(shade).collect()
+    partitions.partitions.chunks(partitions_per_column).map(symbol).collect()
+}
+
+/// Returns the symbol for a range of `total` partitions, of which a node has `held`.
+fn shade(held: usize, total: usize) -> char {
+    let full = SHADES.len() - 1;
+    if held == total {
+        return SHADES[full];
+    }
+
+    // A partly held range must look neither empty nor full, so its level is rounded up and capped.
+    let level = (held * full).div_ceil(total);
+    SHADES[level.min(full - 1)]
 }
 
 /// Describes the change in progress, one line per activity. Empty for a stable ring.

@@ -221,19 +221,13 @@ impl ClusterAssessment {
         })
     }
 
-    /// Prints the assessment as JSON, with a row for each of `hosts`.
+    /// Prints the assessment as JSON, with a row for each of `hosts`. `formed` is whether the ring was formed.
     pub(crate) fn print_json(
         &self,
         session: &Session,
         formed: bool,
         hosts: &[impl Serialize],
     ) -> Result<(), CommandError> {
-        let counts = |health: &HealthDocument| {
-            let Availability { partitions, unreadable, unwritable, .. } = health.availability;
-            let at_risk = health.next_failure.node_stops_reads;
-            PartitionAvailability { total: partitions, without_quorum: unreadable, at_risk, unwritable }
-        };
-
         session.ui.json(&StatusReport {
             cluster: &self.cluster,
             verdict: self.evaluation.verdict,
@@ -242,7 +236,7 @@ impl ClusterAssessment {
             formed,
             epoch: self.health().map_or(0, |health| health.epoch),
             replicas: self.replicas,
-            partitions: self.health().map(counts).unwrap_or_default(),
+            partitions: self.health().map(partition_availability).unwrap_or_default(),
             details: self.details(),
             change: self.change.as_ref(),
             nodes: &self.rows,
@@ -250,13 +244,13 @@ impl ClusterAssessment {
         })
     }
 
-    /// Prints the verdict, a line for each node, and the conditions.
+    /// Prints the verdict, a line for each node, the last backup, and the conditions with their advice.
     pub(crate) fn draw(&self, session: &Session) -> Result<(), CommandError> {
         session.ui.advise(self.headline(session))?;
         self.draw_nodes(session)
     }
 
-    /// Prints a line for each node, and the conditions.
+    /// Prints a line for each node, the last backup, and the conditions with their advice.
     pub(crate) fn draw_nodes(&self, session: &Session) -> Result<(), CommandError> {
         let rows: Vec<[String; 12]> = self.rows.iter().map(row_cells).collect();
         let headings =
@@ -268,6 +262,11 @@ impl ClusterAssessment {
             session.ui.line(backup.text())?;
         }
 
+        self.draw_advice(session)
+    }
+
+    /// Prints the conditions, and the next command to try if a certificate has expired or the cluster is unhealthy.
+    fn draw_advice(&self, session: &Session) -> Result<(), CommandError> {
         let conditions = self.condition_lines();
         if !conditions.is_empty() {
             session.ui.advise(format!("\n{}", conditions.join("\n")))?;
@@ -295,15 +294,20 @@ impl ClusterAssessment {
             _ => (Tone::Bad, reasons.join("; ")),
         };
 
-        let undelivered_writes: u64 = self.rows.iter().filter_map(|row| row.hints).sum();
-        let backlog = match (verdict, undelivered_writes) {
-            (StatusVerdict::Healthy, 1) => ", catching up: 1 write to deliver".to_owned(),
-            (StatusVerdict::Healthy, hints @ 2..) => format!(", catching up: {hints} writes to deliver"),
-            _ => String::new(),
-        };
+        let backlog = self.backlog_note();
         let transfers = self.transfer_lines().into_iter().map(|line| format!("\n{line}"));
         let label = session.ui.paint(tone, verdict.label());
         format!("{label}{backlog}  {}: {text}{caveat}{}", self.cluster, transfers.collect::<String>())
+    }
+
+    /// Describes the writes that a healthy cluster has yet to deliver to replicas (hints). It is empty otherwise.
+    fn backlog_note(&self) -> String {
+        let undelivered_writes: u64 = self.rows.iter().filter_map(|row| row.hints).sum();
+        match (self.evaluation.verdict, undelivered_writes) {
+            (StatusVerdict::Healthy, 1) => ", catching up: 1 write to deliver".to_owned(),
+            (StatusVerdict::Healthy, hints @ 2..) => format!(", catching up: {hints} writes to deliver"),
+            _ => String::new(),
+        }
     }
 
     /// Renders a line for each data rebuild or move.
@@ -339,6 +343,13 @@ impl ClusterAssessment {
     }
 }
 
+/// Counts the partitions that are unavailable, and those at risk: one more node failure would stop their reads.
+fn partition_availability(health: &HealthDocument) -> PartitionAvailability {
+    let Availability { partitions, unreadable, unwritable, .. } = health.availability;
+    let at_risk = health.next_failure.node_stops_reads;
+    PartitionAvailability { total: partitions, without_quorum: unreadable, at_risk, unwritable }
+}
+
 /// Splits a survey into the health (or the error), checked against the layout's zones, and the nodes' views.
 fn check_against_layout(
     survey: Result<HealthSurvey, kvclient::Error>,
@@ -363,13 +374,6 @@ fn node_status_row(health: &HealthDocument, node: &NodeHealth, members: &[NodeDo
     let report = node.report.as_ref();
     let member = members.iter().find(|member| member.id == node.id);
 
-    // Clock offsets are relative to the reporting node, whose own clock may be the wrong one. A wrong clock is
-    // therefore measured against a correct one.
-    let correct_clock = health.nodes.iter().filter_map(|other| other.clock).find(|clock| !clock.wrong);
-    let reference_micros = correct_clock.map_or(0, |clock| clock.ahead_micros);
-    let wrong_clock = node.clock.filter(|clock| clock.wrong);
-    let clock_error_micros = wrong_clock.map(|clock| clock.ahead_micros.saturating_sub(reference_micros));
-
     let uptime_seconds = report.map(|report| report.uptime_seconds);
     let seconds_in_state = member.and_then(|member| seconds_between(&member.since, &health.at));
     NodeStatusRow {
@@ -387,8 +391,18 @@ fn node_status_row(health: &HealthDocument, node: &NodeHealth, members: &[NodeDo
         epoch: report.map(|report| report.epoch),
         store: report.map(StoreSummary::from_report).unwrap_or_default(),
         put_aside: report.and_then(|report| report.quarantine.clone()),
-        wrong_clock: clock_error_micros,
+        wrong_clock: clock_error_micros(health, node),
     }
+}
+
+/// Returns how far the node's clock is ahead, or `None` unless it is reported as wrong.
+fn clock_error_micros(health: &HealthDocument, node: &NodeHealth) -> Option<i64> {
+    // Clock offsets are relative to the reporting node, whose own clock may be the wrong one. A wrong clock is
+    // therefore measured against a correct one.
+    let correct_clock = health.nodes.iter().filter_map(|other| other.clock).find(|clock| !clock.wrong);
+    let reference_micros = correct_clock.map_or(0, |clock| clock.ahead_micros);
+    let wrong_clock = node.clock.filter(|clock| clock.wrong);
+    wrong_clock.map(|clock| clock.ahead_micros.saturating_sub(reference_micros))
 }
 
 /// Returns a row for each node of the layout, with its configured addresses and its process. Reported nodes that the

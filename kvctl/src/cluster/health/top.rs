@@ -10,7 +10,7 @@ use kvnode_runtime::clock;
 
 use super::endpoints::EndpointTracker;
 use super::status::ClusterAssessment;
-use super::traffic::{RequestRates, sample};
+use super::traffic::{CounterSample, RequestRates, sample};
 use super::{render, survey};
 use crate::error::CommandError;
 use crate::session::Session;
@@ -91,17 +91,27 @@ async fn observe(session: &Session, options: &TopOptions, sink: FrameSink<'_>) -
 
         let after = sample(&survey.views).await;
         let assessment = ClusterAssessment::from_api(&cluster, survey).await;
-        let ring = match assessment.views.first() {
-            Some(best) if !session.is_machine_readable() => fetch_ring_overview(&best.client).await,
-            _ => None,
-        };
-
-        let node_rates = assessment.rows.iter().map(|row| after.node_rates(&row.name, &before)).collect();
-        sink(Ok(TopFrame { assessment, rates: after.total_rates(&before), node_rates, ring }))?;
+        sink(Ok(build_frame(session, assessment, &before, &after).await))?;
         before = after;
     }
 
     Ok(())
+}
+
+/// Adds the rates between two samples to `assessment`, and a picture of the ring unless the output is JSON.
+async fn build_frame(
+    session: &Session,
+    assessment: ClusterAssessment,
+    before: &CounterSample,
+    after: &CounterSample,
+) -> TopFrame {
+    let ring = match assessment.views.first() {
+        Some(best) if !session.is_machine_readable() => fetch_ring_overview(&best.client).await,
+        _ => None,
+    };
+
+    let node_rates = assessment.rows.iter().map(|row| after.node_rates(&row.name, before)).collect();
+    TopFrame { assessment, rates: after.total_rates(before), node_rates, ring }
 }
 
 async fn fetch_ring_overview(client: &Client) -> Option<(String, Vec<EpochDocument>)> {

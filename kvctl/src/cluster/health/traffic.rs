@@ -81,14 +81,9 @@ impl CounterSample {
         for (current, previous) in pairs {
             after.add(current.requests.clone());
             before.add(previous.requests.clone());
-            if current.process == previous.process {
-                batched_total += current.batched_total.saturating_sub(previous.batched_total);
-                batched_failed += current.batched_failed.saturating_sub(previous.batched_failed);
-            } else {
-                // The node has restarted, so it counts from zero.
-                batched_total += current.batched_total;
-                batched_failed += current.batched_failed;
-            }
+            let (total, failed) = batched_operations_between(previous, current);
+            batched_total += total;
+            batched_failed += failed;
         }
 
         let traffic = after.since(&before);
@@ -101,6 +96,17 @@ impl CounterSample {
             p99_seconds: (traffic.requests > 0).then_some(traffic.p99),
         })
     }
+}
+
+/// Returns how many operations a node ran in batches between two samples, and how many of them failed.
+fn batched_operations_between(previous: &NodeCounters, current: &NodeCounters) -> (u64, u64) {
+    let has_restarted = current.process != previous.process;
+    if has_restarted {
+        return (current.batched_total, current.batched_failed);
+    }
+    let total = current.batched_total.saturating_sub(previous.batched_total);
+    let failed = current.batched_failed.saturating_sub(previous.batched_failed);
+    (total, failed)
 }
 
 #[cfg(test)]

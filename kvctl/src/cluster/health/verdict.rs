@@ -132,6 +132,11 @@ fn add_process(health: &mut HealthDocument, name: &str, observed: &ObservedProce
         return;
     }
 
+    add_node_condition(health, name, summary, advice);
+}
+
+/// Adds a condition for a problem of the node `name` that only this machine has seen.
+fn add_node_condition(health: &mut HealthDocument, name: &str, summary: String, advice: Advice) {
     // A warning degrades the verdict, which a node outside a formed ring must not do.
     let is_ring_unformed = health.epoch == 0;
     let is_in_ring = health.nodes.iter().any(|node| node.name == name && node.in_ring);

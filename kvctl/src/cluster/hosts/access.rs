@@ -36,17 +36,17 @@ pub(crate) enum NeededNodes {
 }
 
 /// Opens tunnels for a command that uses a context. If any node will do, one that answers directly is enough.
-/// Errors are left to the command, which meets them again.
+/// Any failure here only means that no tunnel is opened. The command itself reports the nodes that it cannot reach.
 pub(crate) async fn open_for_context(session: &Session, cluster: &str, needed: NeededNodes) {
     let Ok(cluster) = cluster.parse() else { return };
     let dir = cluster_state::cluster_dir(&session.settings.state_dir, &cluster);
-    let Ok(hosts) = target::read(&cluster_state::specification_file(&dir)) else { return };
-    if needed == NeededNodes::Any && tunnel::any_is_direct(hosts.hosts()).await {
+    let Ok(saved) = target::read(&cluster_state::specification_file(&dir)) else { return };
+    if needed == NeededNodes::Any && tunnel::any_is_direct(saved.hosts()).await {
         return;
     }
 
     let no_saved_logins = None;
-    let Ok(hosts) = logins::complete(session, &hosts, no_saved_logins) else { return };
+    let Ok(hosts) = logins::complete(session, &saved, no_saved_logins) else { return };
     if let Ok(ssh) = Ssh::find(&session.settings.search_path, &hosts, &dir) {
         let use_long_timeout = false;
         let blocked_nodes = tunnel::open(&ssh, hosts.hosts(), use_long_timeout).await;
@@ -71,11 +71,11 @@ fn announce_tunnels(session: &Session, blocked_nodes: &[BlockedNode<'_>]) {
         session.ui.note(format!("reaching {} through ssh", names.join(", ")));
     }
 
-    // A node that refuses the connection and is not reached through ssh is stopped, so it is not reported as blocked.
-    for blocked in blocked_nodes.iter().filter(|blocked| blocked.direct != ErrorKind::ConnectionRefused) {
-        if let Some(failure) = &blocked.ssh_failure {
-            let node = &blocked.host.node;
-            let direct_error = blocked.direct;
+    for BlockedNode { host, direct: direct_error, ssh_failure } in blocked_nodes {
+        let Some(failure) = ssh_failure else { continue };
+        // A refused connection means that the node is stopped, which is no network problem.
+        if *direct_error != ErrorKind::ConnectionRefused {
+            let node = &host.node;
             session.ui.note(format!("{} cannot be reached at {} ({direct_error}), and {failure}", node.name, node.api));
         }
     }
@@ -162,17 +162,26 @@ pub(super) async fn require_peers(
         let bound_address = inspections.get(&host.node.name).and_then(|inspection| inspection.listen);
         unreachable_peers(ssh, hosts, host, bound_address.unwrap_or(*host.node.peer.ip()))
     });
-    let firewalls_of = |host: &Host| inspections.get(&host.node.name).and_then(describe_other_firewalls);
     let mut failures = Vec::new();
     for (host, probed) in hosts.hosts().iter().zip(join_all(probes).await) {
         for (peer, reason) in probed.map_err(|error| failure::from_ssh(error, RESUME_HINT))? {
-            let cause = firewalls_of(peer).map(|cause| format!(": {cause}")).unwrap_or_default();
-            let from = &host.node.name;
-            let to = &peer.node;
-            failures.push(format!("{from} cannot connect to {} at {} ({reason}){cause}", to.name, to.peer));
+            failures.push(describe_failed_probe(host, peer, &reason, inspections));
         }
     }
 
+    report_unconnected_peers(session, hosts, failures)
+}
+
+fn describe_failed_probe(host: &Host, peer: &Host, reason: &str, inspections: &Inspections) -> String {
+    let firewalls = inspections.get(&peer.node.name).and_then(describe_other_firewalls);
+    let cause = firewalls.map(|cause| format!(": {cause}")).unwrap_or_default();
+    let from = &host.node.name;
+    let to = &peer.node;
+    format!("{from} cannot connect to {} at {} ({reason}){cause}", to.name, to.peer)
+}
+
+/// Fails with the `failures` of the peer port probes, or only prints advice if there are none.
+fn report_unconnected_peers(session: &Session, hosts: &Hosts, failures: Vec<String>) -> Result<(), CommandError> {
     let ports = hosts.draft().ports;
     let remedy = format!("allow TCP port {} and UDP port {} between all hosts", ports.peer, ports.gossip);
     if failures.is_empty() {

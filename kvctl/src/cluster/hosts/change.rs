@@ -68,23 +68,7 @@ impl HostChange {
         let (mut staying, leaving): (Vec<_>, Vec<_>) = observations.into_iter().partition(stays);
         let absent = AbsentHosts::take_if_dispensable(&mut staying, target.state.formed);
 
-        let own_cas = observation::ca_digests(&target.dir)?;
-        let mut reachable_leaving = Vec::new();
-        let mut still_set_up = Vec::new();
-        let mut lost = Vec::new();
-        for observed in &leaving {
-            match lost_reason(observed, &own_cas) {
-                Some(reason) => lost.push((observed.host.clone(), reason)),
-                None => {
-                    reachable_leaving.push(observed.host.clone());
-                    // Do not set up a host again that an interrupted run has already cleaned.
-                    if observed.facts.as_ref().is_ok_and(is_set_up) {
-                        still_set_up.push(observed.host);
-                    }
-                }
-            }
-        }
-
+        let LeavingHosts { reachable: reachable_leaving, still_set_up, lost } = group_leaving_hosts(target, &leaving)?;
         let queryable = target.desired.with_hosts_of(&target.hosts, still_set_up);
         let queryable = queryable.map_err(|problems| invalid_spec_error(&problems))?;
         let change = Self {
@@ -125,7 +109,8 @@ impl HostChange {
         self.reachable_leaving.iter().find(|host| host.node.name == *node)
     }
 
-    /// Stops each leaving node once the ring no longer needs it, then removes kvnode from those hosts.
+    /// Stops each leaving node once the ring no longer needs it, then removes kvnode from the reachable hosts and
+    /// the nodes' files from this machine.
     ///
     /// # Errors
     /// The ring still needs a node, or a command failed on a host. A second call resumes.
@@ -147,19 +132,17 @@ impl HostChange {
             self.reachable_leaving.iter().map(|host| host.node.name.to_string()).collect();
         if !nodes_to_clean.is_empty() {
             let display = AnsibleDisplay::new(session, &self.reachable_leaving);
-            let variables = decommission_variables(DecommissionScope::LeavingHosts);
-            let playbook = Playbook {
-                name: "decommission.yml",
-                only: &nodes_to_clean,
-                variables,
-                check: false,
-                limit: DEFAULT_TIMEOUT,
-            };
+            let playbook = cleanup_playbook(&nodes_to_clean);
             let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
             display.end(result.as_ref().ok());
             result.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
         }
 
+        self.forget_leaving_nodes(session)
+    }
+
+    /// Deletes this machine's files of the leaving nodes, and reports the hosts that could not be cleaned.
+    fn forget_leaving_nodes(&self, session: &Session) -> Result<(), CommandError> {
         for node in &self.leaving {
             self.dir.remove_node(&node.name)?;
             secrets::remove_node_certificate(&self.dir, &node.name)?;
@@ -173,6 +156,43 @@ impl HostChange {
 
         Ok(())
     }
+}
+
+struct LeavingHosts<'a> {
+    reachable: Vec<Host>,
+    /// The reachable hosts that still have a node.
+    still_set_up: Vec<&'a Host>,
+    /// The hosts that cannot be cleaned, each with the reason.
+    lost: Vec<(Host, String)>,
+}
+
+fn group_leaving_hosts<'a>(
+    target: &HostsTarget,
+    leaving: &[HostObservation<'a>],
+) -> Result<LeavingHosts<'a>, CommandError> {
+    let own_cas = observation::ca_digests(&target.dir)?;
+    let mut reachable = Vec::new();
+    let mut still_set_up = Vec::new();
+    let mut lost = Vec::new();
+    for observed in leaving {
+        match lost_reason(observed, &own_cas) {
+            Some(reason) => lost.push((observed.host.clone(), reason)),
+            None => {
+                reachable.push(observed.host.clone());
+                // Do not set up a host again that an interrupted run has already cleaned.
+                if observed.facts.as_ref().is_ok_and(is_set_up) {
+                    still_set_up.push(observed.host);
+                }
+            }
+        }
+    }
+    Ok(LeavingHosts { reachable, still_set_up, lost })
+}
+
+/// Returns the playbook that removes kvnode and its data from the hosts of the leaving `nodes`.
+fn cleanup_playbook(nodes: &[String]) -> Playbook<'_> {
+    let variables = decommission_variables(DecommissionScope::LeavingHosts);
+    Playbook { name: "decommission.yml", only: nodes, variables, check: false, limit: DEFAULT_TIMEOUT }
 }
 
 /// The hosts that `decommission.yml` cleans.

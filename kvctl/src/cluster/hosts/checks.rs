@@ -59,16 +59,26 @@ pub(crate) async fn doctor_checks(
     let reached = observations.iter().filter(|observed| observed.facts.is_ok()).map(|observed| observed.host);
     let inspected = join_all(reached.clone().map(|host| inspect(&ssh, hosts, host))).await;
     for (host, inspection) in reached.zip(&inspected) {
-        let inspection = inspection.as_ref().ok();
-        checks.push(check_libraries(host, inspection));
-        if let Some(blocked_node) = blocked.iter().find(|node| node.host == host) {
-            checks.extend(check_api(hosts, blocked_node, inspection));
-        }
+        checks.extend(check_libraries_and_api(hosts, host, inspection.as_ref().ok(), &blocked));
     }
 
     checks.push(check_peer_connectivity(&members_by_viewer));
     checks.push(check_binaries(&observations));
     Ok(checks)
+}
+
+/// Checks a host's libraries, and its API if that is among the `blocked` ones. `inspection` is `None` if it failed.
+fn check_libraries_and_api(
+    hosts: &Hosts,
+    host: &Host,
+    inspection: Option<&HostInspection>,
+    blocked: &[BlockedNode<'_>],
+) -> Vec<DoctorCheck> {
+    let mut checks = vec![check_libraries(host, inspection)];
+    if let Some(blocked_node) = blocked.iter().find(|node| node.host == host) {
+        checks.extend(check_api(hosts, blocked_node, inspection));
+    }
+    checks
 }
 
 fn host_check(host: &Host, what: &str, grade: CheckGrade, found: impl Into<String>, fix: &'static str) -> DoctorCheck {
@@ -180,6 +190,7 @@ fn grade_certificate(facts: &HostFacts, now: i64) -> (CheckGrade, String) {
 }
 
 /// Checks that every node responds, sees all others as alive, and is connected to them.
+/// `views` has the member list of each node, or `None` if the node did not respond.
 fn check_peer_connectivity(views: &[(NodeName, Option<Vec<NodeDocument>>)]) -> DoctorCheck {
     let mut problems = Vec::new();
     for (viewer, view) in views {
@@ -188,14 +199,7 @@ fn check_peer_connectivity(views: &[(NodeName, Option<Vec<NodeDocument>>)]) -> D
             continue;
         };
         for (other, _) in views.iter().filter(|(other, _)| other != viewer) {
-            match find_member(view, other.as_str()) {
-                None => problems.push(format!("{viewer} has never heard of {other}")),
-                Some(member) if !matches!(member.state, NodeState::Alive | NodeState::Draining) => {
-                    problems.push(format!("{viewer} sees {other} as {}", state_name(member.state)));
-                }
-                Some(member) if !member.connected => problems.push(format!("{viewer} has no connection to {other}")),
-                Some(_) => {}
-            }
+            problems.extend(peer_problem(viewer, view, other));
         }
     }
 
@@ -206,6 +210,18 @@ fn check_peer_connectivity(views: &[(NodeName, Option<Vec<NodeDocument>>)]) -> D
     };
     let fix = "is a node down, or a firewall between them? They need ports peer (TCP) and gossip (UDP) both ways";
     DoctorCheck::new("who sees whom", grade, found).with_fix(fix)
+}
+
+/// Describes what is wrong with `other` in `view`, the member list of `viewer`.
+fn peer_problem(viewer: &NodeName, view: &[NodeDocument], other: &NodeName) -> Option<String> {
+    match find_member(view, other.as_str()) {
+        None => Some(format!("{viewer} has never heard of {other}")),
+        Some(member) if !matches!(member.state, NodeState::Alive | NodeState::Draining) => {
+            Some(format!("{viewer} sees {other} as {}", state_name(member.state)))
+        }
+        Some(member) if !member.connected => Some(format!("{viewer} has no connection to {other}")),
+        Some(_) => None,
+    }
 }
 
 /// Checks that all hosts have the same binary installed and are running it.

@@ -20,7 +20,7 @@ use crate::rolling::change::RollChange;
 use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
 use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
 use crate::session::Session;
-use crate::state::read_bounded;
+use crate::state::{ClusterDir, read_bounded};
 
 /// Restarts the nodes in turn, or continues the unfinished restart that the journal records.
 pub(crate) async fn rolling_restart(
@@ -33,6 +33,7 @@ pub(crate) async fn rolling_restart(
     let unfinished = journal_file::load(&dir)?;
     let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_change)?;
 
+    // The binary of an unfinished roll was checked when that roll began.
     let is_new_roll = unfinished.is_none();
     if is_new_roll && let Some(binary) = change.program.as_deref() {
         check_upgrade_compatible(session, &target, binary).await?;
@@ -41,17 +42,20 @@ pub(crate) async fn rolling_restart(
         warn_of_ignored_settings(session, config);
     }
 
-    // A dry run uploads nothing.
-    let uploaded = if options.dry_run { RollChange::default() } else { change.clone() };
     if is_new_roll && !options.dry_run {
-        // Delete the files that finished rolls have left.
-        let files_in_use = change.program.iter().chain(&change.config).cloned().collect();
-        artifacts::remove_unused(&dir, &files_in_use);
+        remove_files_of_earlier_rolls(&dir, &change);
     }
 
     access::open_tunnels(session, &target).await?;
+    // A dry run uploads nothing.
+    let uploaded = if options.dry_run { RollChange::default() } else { change.clone() };
     let driver = build_driver(session, target, &uploaded)?;
     Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await
+}
+
+fn remove_files_of_earlier_rolls(dir: &ClusterDir, change: &RollChange) {
+    let files_in_use = change.program.iter().chain(&change.config).cloned().collect();
+    artifacts::remove_unused(dir, &files_in_use);
 }
 
 /// Warns of settings in the `--config` file that kvctl overrides. An unreadable file is left for the driver to report.

@@ -41,15 +41,9 @@ pub(crate) async fn run(
     let ssh = Ssh::find(&session.settings.search_path, &target.hosts, &target.dir);
     let ssh = &ssh.map_err(|error| from_ssh(error, "nothing was changed"))?;
 
-    let count = logs.tail.to_string();
-    let arguments = [count.as_str()];
-    let remote_command = &RemoteCommand {
-        what: "show its journal",
-        script: if logs.audit { AUDIT_JOURNAL_SCRIPT } else { JOURNAL_SCRIPT },
-        arguments: &arguments,
-        input: None,
-        limit: JOURNAL_TIMEOUT,
-    };
+    let line_count = logs.tail.to_string();
+    let arguments = [line_count.as_str()];
+    let remote_command = &journal_command(logs, &arguments);
 
     let hosts = target.hosts.hosts().iter().filter(|host| nodes.contains(&host.node.name));
     let requests = hosts.map(|host| async move { (host.node.name.as_str(), ssh.run(host, remote_command).await) });
@@ -60,4 +54,15 @@ pub(crate) async fn run(
     }
 
     send_tail(lines, logs, sink)
+}
+
+/// Returns the command that prints the end of a journal. Its only argument is the number of lines.
+fn journal_command<'a>(logs: &LogOptions, arguments: &'a [&'a str]) -> RemoteCommand<'a> {
+    RemoteCommand {
+        what: "show its journal",
+        script: if logs.audit { AUDIT_JOURNAL_SCRIPT } else { JOURNAL_SCRIPT },
+        arguments,
+        input: None,
+        limit: JOURNAL_TIMEOUT,
+    }
 }

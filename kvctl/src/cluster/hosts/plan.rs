@@ -93,15 +93,30 @@ pub(super) async fn run(
     let set_up_nodes: Vec<String> =
         managed.iter().filter(|(_, facts)| is_set_up(facts)).map(|(host, _)| host.node.name.to_string()).collect();
     // Check mode is skipped if no host is set up, because the secrets that it needs may not exist yet.
-    let changes = if set_up_nodes.is_empty() {
+    let pending_tasks = if set_up_nodes.is_empty() {
         BTreeMap::new()
     } else {
         run_check_mode(session, target, ansible, &set_up_nodes).await?
     };
 
+    let rows = plan_rows(target, &change, &managed, &pending_tasks, &inspections);
+
+    let exit = show(session, target, rows, &change.preview_resize(target.state.formed).await)?;
+    warn_of_absent_hosts(session, &change.absent);
+    Ok(change.absent.exit().unwrap_or(exit))
+}
+
+/// Returns the rows of the `managed` hosts, which are reachable and stay or join, then of the absent and leaving ones.
+fn plan_rows(
+    target: &HostsTarget,
+    change: &HostChange,
+    managed: &[(&Host, HostFacts)],
+    pending_tasks: &BTreeMap<String, Vec<String>>,
+    inspections: &requirements::Inspections,
+) -> Vec<HostPlanRow> {
     let mut rows = Vec::new();
-    for (host, facts) in &managed {
-        let mut row = staying_row(host, facts, &changes);
+    for (host, facts) in managed {
+        let mut row = staying_row(host, facts, pending_tasks);
         if !is_set_up(facts)
             && let Some(inspection) = inspections.get(&host.node.name)
         {
@@ -111,10 +126,7 @@ pub(super) async fn run(
     }
     rows.extend(change.absent.all().iter().map(absent_row));
     rows.extend(target.leaving().map(|host| leaving_row(host, &change.lost)));
-
-    let exit = show(session, target, rows, &change.preview_resize(target.state.formed).await)?;
-    warn_of_absent_hosts(session, &change.absent);
-    Ok(change.absent.exit().unwrap_or(exit))
+    rows
 }
 
 fn warn_of_absent_hosts(session: &Session, absent: &AbsentHosts) {
@@ -245,6 +257,12 @@ fn show(
         .ui
         .line(format!("{}  {cluster}: {changed_hosts} of {total} hosts{ring_note}", session.ui.paint(tone, label)))?;
 
+    print_details(session, rows, ring)?;
+    Ok(exit)
+}
+
+/// Prints the table of hosts, what would be installed, and the ring change.
+fn print_details(session: &Session, rows: Vec<HostPlanRow>, ring: &ResizePlan) -> Result<(), CommandError> {
     let installs = render_installs(&rows);
     let cells = |row: HostPlanRow| [row.action.to_owned(), row.zone, row.node, row.host, row.because];
     let rows: Vec<[String; 5]> = rows.into_iter().map(cells).collect();
@@ -254,8 +272,7 @@ fn show(
     for line in installs.iter().map(String::as_str).chain(ring.to_string().lines()) {
         session.ui.line(format!("  {line}"))?;
     }
-
-    Ok(exit)
+    Ok(())
 }
 
 #[cfg(test)]

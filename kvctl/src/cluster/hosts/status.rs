@@ -51,7 +51,7 @@ pub(super) async fn run(session: &Session, target: &HostsTarget) -> Result<Exit,
     let ssh = observation::ssh_client(session, target)?;
     let (assessment, observations) = assess(&ssh, target).await?;
     let now = kvnode_runtime::clock::wall_seconds().cast_signed();
-    let rows: Vec<HostStatusRow> = observations.iter().map(|observed| row(observed, now)).collect();
+    let rows: Vec<HostStatusRow> = observations.iter().map(|observed| host_row(observed, now)).collect();
     if session.is_machine_readable() {
         assessment.print_json(session, target.state.formed, &rows)?;
     } else {
@@ -119,26 +119,18 @@ fn state_from_host(observed: &HostObservation<'_>) -> ObservedProcess {
     }
 }
 
-fn row(observed: &HostObservation<'_>, now: i64) -> HostStatusRow {
+/// Summarizes a host's facts at `now`, in seconds since 1970.
+fn host_row(observed: &HostObservation<'_>, now: i64) -> HostStatusRow {
     let facts = observed.facts.as_ref().ok();
-    let service = match &observed.facts {
-        Err(error) => error.to_string(),
-        Ok(HostFacts { service: None, .. }) => "not installed".to_owned(),
-        Ok(HostFacts { service: Some(service), .. }) if service.state == "failed" => {
-            format!("failed ({})", service.result)
-        }
-        Ok(HostFacts { service: Some(service), .. }) => service.state.clone(),
-    };
-
-    let unit = facts.and_then(|facts| facts.service.as_ref());
+    let service = facts.and_then(|facts| facts.service.as_ref());
     let clock = facts.and_then(|facts| facts.clock);
     let disk = facts.and_then(|facts| facts.disk);
     HostStatusRow {
         node: observed.host.node.name.to_string(),
         host: observed.host.ssh_host.clone(),
-        service,
-        enabled: unit.map(|service| service.enabled),
-        restarts: unit.map(|service| service.restarts),
+        service: describe_service(observed),
+        enabled: service.map(|service| service.enabled),
+        restarts: service.map(|service| service.restarts),
         system: facts.map(|facts| facts.system.clone()),
         clock_milliseconds: clock.map(|clock| milliseconds(clock.micros)),
         clock_uncertainty_milliseconds: clock.map(|clock| clock.uncertainty.as_secs_f64() * 1000.0),
@@ -149,6 +141,18 @@ fn row(observed: &HostObservation<'_>, now: i64) -> HostStatusRow {
             .map(|end| (end - now).div_euclid(SECONDS_PER_DAY)),
         version: facts.and_then(|facts| facts.version.clone()),
         restart_due: facts.is_some_and(HostFacts::restart_is_due),
+    }
+}
+
+/// Returns the state of the systemd service, or the error if the host could not be observed.
+fn describe_service(observed: &HostObservation<'_>) -> String {
+    match &observed.facts {
+        Err(error) => error.to_string(),
+        Ok(HostFacts { service: None, .. }) => "not installed".to_owned(),
+        Ok(HostFacts { service: Some(service), .. }) if service.state == "failed" => {
+            format!("failed ({})", service.result)
+        }
+        Ok(HostFacts { service: Some(service), .. }) => service.state.clone(),
     }
 }
 
@@ -164,23 +168,24 @@ pub(super) fn format_offset(clock: ClockOffset) -> String {
 }
 
 fn render_table(rows: &[HostStatusRow]) -> String {
-    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-    let cells = |row: &HostStatusRow| {
-        let clock = row.clock_milliseconds.zip(row.clock_uncertainty_milliseconds);
-        let disk = row.disk_free_bytes.zip(row.disk_free_percent);
-        let version = row.version.clone().map(|version| version.trim_start_matches("kvnode ").to_owned());
-        let due = if row.restart_due { " (a restart is due)" } else { "" };
-        [
-            row.node.clone(),
-            row.host.clone(),
-            row.service.lines().next().unwrap_or_default().to_owned(),
-            or_dash(row.restarts.map(|count| count.to_string())),
-            or_dash(clock.map(|(offset, uncertainty)| format!("{offset:+.0} ± {uncertainty:.0} ms"))),
-            or_dash(disk.map(|(free, percent)| format!("{} free ({percent} %)", format_bytes(free)))),
-            or_dash(row.certificate_days.map(|days| format!("{days} days left"))),
-            format!("{}{due}", or_dash(version)),
-        ]
-    };
-    let rows: Vec<[String; 8]> = rows.iter().map(cells).collect();
+    let rows: Vec<[String; 8]> = rows.iter().map(row_cells).collect();
     draw_table(["node", "host", "service", "restarts", "clock", "disk", "certificate", "installed"], &rows)
+}
+
+fn row_cells(row: &HostStatusRow) -> [String; 8] {
+    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let clock = row.clock_milliseconds.zip(row.clock_uncertainty_milliseconds);
+    let disk = row.disk_free_bytes.zip(row.disk_free_percent);
+    let version = row.version.clone().map(|version| version.trim_start_matches("kvnode ").to_owned());
+    let due = if row.restart_due { " (a restart is due)" } else { "" };
+    [
+        row.node.clone(),
+        row.host.clone(),
+        row.service.lines().next().unwrap_or_default().to_owned(),
+        or_dash(row.restarts.map(|count| count.to_string())),
+        or_dash(clock.map(|(offset, uncertainty)| format!("{offset:+.0} ± {uncertainty:.0} ms"))),
+        or_dash(disk.map(|(free, percent)| format!("{} free ({percent} %)", format_bytes(free)))),
+        or_dash(row.certificate_days.map(|days| format!("{days} days left"))),
+        format!("{}{due}", or_dash(version)),
+    ]
 }

@@ -40,10 +40,7 @@ pub(crate) struct HostsTarget {
 /// The cluster is unknown, or the request is invalid or changes a fixed value.
 pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<HostsTarget, CommandError> {
     let layout = &request.layout;
-    if layout.zones.is_some() || layout.nodes_per_zone.is_some() {
-        return Err(CommandError::usage("--zones and --nodes-per-zone cannot create machines")
-            .hint("name the hosts of each zone in cluster.yaml"));
-    }
+    refuse_size_options(layout)?;
 
     let specified = match request.specification() {
         Some(Specification::Hosts(hosts)) => (**hosts).clone(),
@@ -63,16 +60,36 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Hos
         return Ok(HostsTarget { dir, state, desired: hosts.clone(), hosts });
     }
 
-    // Hosts that are already in the cluster keep their node names and SSH logins, unless the request sets them.
     let saved = read(&cluster_state::specification_file(&dir))?;
     let current = logins::complete(session, &saved, no_saved_logins)?;
-    let with_current_names = parse(draft.after(&current))?;
-    let desired = logins::complete(session, &with_current_names, Some(&current))?;
-    refuse_immutable_changes(&current, &desired)?;
+    // Hosts that are already in the cluster keep their node names, unless the request sets them.
+    let requested = parse(draft.after(&current))?;
+    formed_target(session, dir, state, &current, &requested)
+}
+
+fn refuse_size_options(layout: &LayoutOptions) -> Result<(), CommandError> {
+    if layout.zones.is_some() || layout.nodes_per_zone.is_some() {
+        return Err(CommandError::usage("--zones and --nodes-per-zone cannot create machines")
+            .hint("name the hosts of each zone in cluster.yaml"));
+    }
+    Ok(())
+}
+
+/// Builds the target that takes a formed cluster from its `current` hosts to the `requested` ones. The request
+/// inherits the ssh logins that it omits.
+fn formed_target(
+    session: &Session,
+    dir: ClusterDir,
+    state: HostsState,
+    current: &Hosts,
+    requested: &Hosts,
+) -> Result<HostsTarget, CommandError> {
+    let desired = logins::complete(session, requested, Some(current))?;
+    refuse_immutable_changes(current, &desired)?;
 
     // `hosts` covers both the desired and the leaving hosts, because `up` still has to clean the latter.
     let leaving = current.hosts().iter().filter(|host| desired.host(&host.node.name).is_none());
-    let hosts = desired.with_hosts_of(&current, leaving).map_err(|problems| invalid_spec_error(&problems))?;
+    let hosts = desired.with_hosts_of(current, leaving).map_err(|problems| invalid_spec_error(&problems))?;
     Ok(HostsTarget { dir, state, hosts, desired })
 }
 
@@ -116,21 +133,25 @@ pub(super) fn read(path: &Path) -> Result<Hosts, CommandError> {
 /// address and zone.
 fn refuse_immutable_changes(formed: &Hosts, desired: &Hosts) -> Result<(), CommandError> {
     let cluster = formed.cluster();
-    let refused = |message: String, hint: &str| Err(CommandError::new(Exit::Refused, message).hint(hint));
-
-    let before = formed.topology().draft();
-    let after = desired.topology().draft();
+    let formed_spec = formed.topology().draft();
+    let desired_spec = desired.topology().draft();
     for (what, before, after) in [
-        ("replicas", u32::from(before.replicas), u32::from(after.replicas)),
-        ("partitions", before.partitions, after.partitions),
+        ("replicas", u32::from(formed_spec.replicas), u32::from(desired_spec.replicas)),
+        ("partitions", formed_spec.partitions, desired_spec.partitions),
     ] {
         if before != after {
             let message =
                 format!("cluster {cluster} was formed with {before} {what}; up cannot change that to {after}");
-            return refused(message, "nothing was changed");
+            return Err(CommandError::new(Exit::Refused, message).hint("nothing was changed"));
         }
     }
 
+    refuse_moved_or_renamed_nodes(formed, desired)
+}
+
+/// Refuses a known name with another address or zone, and a known address with another name.
+fn refuse_moved_or_renamed_nodes(formed: &Hosts, desired: &Hosts) -> Result<(), CommandError> {
+    let refused = |message: String, hint: &str| Err(CommandError::new(Exit::Refused, message).hint(hint));
     for Host { node, .. } in desired.hosts() {
         let address = node.api.ip();
         if let Some(Host { node: known, .. }) = formed.host(&node.name) {

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use infra::hosts::{Host, Hosts};
+use infra::topology::NodeName;
+use kvclient::Client;
 use kvnode_api::types::NodeDocument;
 use kvnode_runtime::clock;
 use serde_json::json;
@@ -100,8 +102,9 @@ fn check_local_inputs(session: &Session, target: &HostsTarget) -> Result<(), Com
     Ok(())
 }
 
+/// Writes the binary, the state, the secrets and any renewed certificates to the cluster's directory on this machine.
 fn prepare_cluster_dir(session: &Session, target: &mut HostsTarget, binary: Option<&Path>) -> Result<(), CommandError> {
-    // `save_state_and_secrets` overwrites the saved specification, so the comparison must come first.
+    // The warning reads the previous specification, which `save_state_and_secrets` overwrites.
     if target.state.formed {
         warn_if_api_certificate_toggled(session, target);
     }
@@ -266,6 +269,7 @@ impl HostsUpRun<'_> {
     }
 
     /// Returns whether a write and a read succeed through each ring member among the `reached` hosts.
+    /// It returns `false` if none of them is a member.
     async fn probe_ring_members(&self, target: &HostsTarget, reached: &[Host]) -> Result<bool, CommandError> {
         let all_clients = NodeClients::new(&target.dir, self.change.queryable.topology())?;
         let mut members = Vec::new();
@@ -279,6 +283,11 @@ impl HostsUpRun<'_> {
             }
         }
 
+        Ok(self.probe_nodes(members).await)
+    }
+
+    /// Returns whether there are `members`, and a write and a read succeed through each. Shows the progress.
+    async fn probe_nodes(&self, members: Vec<(NodeName, Client)>) -> bool {
         let task = self.session.ui.progress().task("probe");
         let explicit_timeout = None;
         let deadline = UpDeadline::new(clock::monotonic_now(), explicit_timeout, DEGRADED_TIMEOUT);
@@ -289,7 +298,7 @@ impl HostsUpRun<'_> {
         } else {
             task.failed("");
         }
-        Ok(serves)
+        serves
     }
 
     fn workspace(

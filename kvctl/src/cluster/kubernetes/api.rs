@@ -55,19 +55,7 @@ impl<'a> KubernetesApi<'a> {
                 .hint("see docs/operations/containers.md")
         })?;
 
-        let unusable =
-            |error: &dyn std::error::Error| CommandError::failed("cannot set up TLS to Kubernetes").because(error);
-        let mut roots = rustls::RootCertStore::empty();
-        let pem = read_account_file("ca.crt")?;
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok));
-        let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| unusable(&error))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-
-        let http = reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy().timeout(REQUEST_TIMEOUT);
-        Ok(Self { http: http.build().map_err(|error| unusable(&error))?, server, release })
+        Ok(Self { http: build_http_client()?, server, release })
     }
 
     /// Lists the release's `pods` or `statefulsets`.
@@ -159,14 +147,9 @@ impl<'a> KubernetesApi<'a> {
         Err(CommandError::new(exit, format!("Kubernetes refused {method} {path}: {reason}")))
     }
 
+    /// Sends a request for a path within the namespace. A reply with an HTTP error status is still `Ok`.
     async fn exchange(&self, method: &Method, path: &str, body: Option<&Value>) -> Result<Reply, CommandError> {
-        let group = match path.split(['/', '?']).next() {
-            Some("statefulsets") => "apis/apps/v1",
-            Some("cronjobs") => "apis/batch/v1",
-            Some("networkpolicies") => "apis/networking.k8s.io/v1",
-            _ => "api/v1",
-        };
-        let url = format!("https://{}/{group}/namespaces/{}/{path}", self.server, self.release.namespace);
+        let url = self.url(path);
 
         // The kubelet replaces the token while a long Job runs.
         let mut request = self.http.request(method.clone(), url).bearer_auth(read_account_file("token")?.trim());
@@ -182,6 +165,34 @@ impl<'a> KubernetesApi<'a> {
         let status = response.status();
         Ok(Reply { status, document: response.json().await.map_err(failed)? })
     }
+
+    /// Returns the URL of `path`, in the API group of the resource type that the path starts with.
+    fn url(&self, path: &str) -> String {
+        let group = match path.split(['/', '?']).next() {
+            Some("statefulsets") => "apis/apps/v1",
+            Some("cronjobs") => "apis/batch/v1",
+            Some("networkpolicies") => "apis/networking.k8s.io/v1",
+            _ => "api/v1",
+        };
+        format!("https://{}/{group}/namespaces/{}/{path}", self.server, self.release.namespace)
+    }
+}
+
+/// Builds a client that trusts only the CA of the pod's service account.
+fn build_http_client() -> Result<reqwest::Client, CommandError> {
+    let unusable =
+        |error: &dyn std::error::Error| CommandError::failed("cannot set up TLS to Kubernetes").because(error);
+    let mut roots = rustls::RootCertStore::empty();
+    let pem = read_account_file("ca.crt")?;
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok));
+    let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| unusable(&error))?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+
+    let http = reqwest::Client::builder().tls_backend_preconfigured(tls).no_proxy().timeout(REQUEST_TIMEOUT);
+    http.build().map_err(|error| unusable(&error))
 }
 
 fn server_address() -> Option<String> {

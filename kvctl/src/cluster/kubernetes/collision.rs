@@ -52,24 +52,29 @@ fn decode_revision(text: &str) -> Option<HelmRevision> {
 
 /// Returns the kind and name of an object of the store that the manifest has twice.
 fn find_collision(manifest: &str, namespace: &str) -> Option<String> {
-    let mut is_ours_by_object: BTreeMap<String, bool> = BTreeMap::new();
+    let mut is_from_store_by_object: BTreeMap<String, bool> = BTreeMap::new();
     for object in manifest.split("\n---\n").filter_map(infra::spec::read_yaml) {
-        let metadata = &object["metadata"];
-        let (Some(kind), Some(name)) = (object["kind"].as_str(), metadata["name"].as_str()) else { continue };
-        if metadata["namespace"].as_str().is_some_and(|other| other != namespace) {
-            continue;
-        }
-
-        let description = format!("{kind} {name}");
-        let is_ours = metadata["labels"]["app.kubernetes.io/name"] == "kvstore";
-        if let Some(&earlier_is_ours) = is_ours_by_object.get(&description)
-            && (is_ours || earlier_is_ours)
+        let Some(description) = kind_and_name(&object, namespace) else { continue };
+        let is_from_store = object["metadata"]["labels"]["app.kubernetes.io/name"] == "kvstore";
+        if let Some(&earlier_is_from_store) = is_from_store_by_object.get(&description)
+            && (is_from_store || earlier_is_from_store)
         {
             return Some(description);
         }
-        is_ours_by_object.insert(description, is_ours);
+        is_from_store_by_object.insert(description, is_from_store);
     }
     None
+}
+
+/// Returns `KIND NAME`, or `None` if the object lacks either or names another namespace.
+fn kind_and_name(object: &serde_json::Value, namespace: &str) -> Option<String> {
+    let metadata = &object["metadata"];
+    let (Some(kind), Some(name)) = (object["kind"].as_str(), metadata["name"].as_str()) else { return None };
+    if metadata["namespace"].as_str().is_some_and(|other| other != namespace) {
+        return None;
+    }
+
+    Some(format!("{kind} {name}"))
 }
 
 #[cfg(test)]

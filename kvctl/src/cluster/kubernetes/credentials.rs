@@ -37,15 +37,21 @@ pub(super) async fn ensure(api: &KubernetesApi<'_>, formed: bool) -> Result<(), 
         }
     }
 
-    // A trial run of the token file rejects invalid token settings before the certificate is replaced.
-    let no_stored_entries = &[];
-    let any_time = 0;
-    token_file::next_entries(&api.release.tokens, &tokens, no_stored_entries, any_time)?;
+    // Invalid token settings must end the Job before the certificate is replaced.
+    validate_token_settings(api.release, &tokens)?;
 
     if api.release.tls.generate {
         ensure_certificate(api, formed).await?;
     }
     TokenFileWriter::default().update(api, &tokens).await
+}
+
+/// Builds the entries of a token file as a trial, and discards them.
+fn validate_token_settings(release: &Release, tokens: &TokenSecrets) -> Result<(), CommandError> {
+    let no_stored_entries = &[];
+    let any_time = 0;
+    token_file::next_entries(&release.tokens, tokens, no_stored_entries, any_time)?;
+    Ok(())
 }
 
 /// Fails unless the gossip Secret exists and holds a keyring.
@@ -71,13 +77,11 @@ fn refuse_replacement(release: &Release, secret: &str, formed: bool) -> Result<(
 /// `formed` means that a cluster already depends on the CA.
 async fn ensure_certificate(api: &KubernetesApi<'_>, formed: bool) -> Result<(), CommandError> {
     let Release { ca_secret, hosts, tls, .. } = api.release;
-    let unusable = |error: certificates::Error| {
-        CommandError::usage(format!("cannot issue a certificate from the Secret {ca_secret}")).because(&error)
-    };
 
     if api.find_secret(ca_secret).await?.is_none() {
         refuse_replacement(api.release, ca_secret, formed)?;
-        let ca = CertificateAuthority::create("kvstore", DEFAULT_CA_VALIDITY).map_err(unusable)?;
+        let ca = CertificateAuthority::create("kvstore", DEFAULT_CA_VALIDITY)
+            .map_err(|error| unusable_ca_error(ca_secret, &error))?;
         let data = json!({"tls.crt": ca.issued().certificate_pem, "tls.key": ca.issued().key_pem});
         api.create("secrets", ca_secret, json!({"type": "kubernetes.io/tls", "stringData": data})).await?;
     }
@@ -91,6 +95,20 @@ async fn ensure_certificate(api: &KubernetesApi<'_>, formed: bool) -> Result<(),
         return Ok(());
     }
 
+    let data = issue_certificate(api.release, bundle, key, &inputs)?;
+    api.merge("secrets", &tls.secret, json!({"type": "kubernetes.io/tls", "stringData": data})).await
+}
+
+/// Issues the nodes' certificate from the CA's `bundle` and `key`. Returns the data of the TLS Secret, which includes
+/// `inputs`, the fingerprint of the CA and the host names.
+fn issue_certificate(
+    release: &Release,
+    bundle: &str,
+    key: &str,
+    inputs: &str,
+) -> Result<serde_json::Value, CommandError> {
+    let Release { ca_secret, hosts, .. } = release;
+    let unusable = |error: certificates::Error| unusable_ca_error(ca_secret, &error);
     let issuer = CertificateAuthority::from_pem(bundle, key).map_err(unusable)?;
     if issuer.facts().matches_key(key) != Some(true) {
         return Err(CommandError::usage(format!(
@@ -100,9 +118,11 @@ async fn ensure_certificate(api: &KubernetesApi<'_>, formed: bool) -> Result<(),
 
     let request = NodeCertificateRequest::new("kvnode".parse().expect("invariant: a valid name"), hosts.clone());
     let issued = issuer.issue(&request).map_err(unusable)?;
-    let data =
-        json!({"ca.crt": bundle, "tls.crt": issued.certificate_pem, "tls.key": issued.key_pem, "inputs": inputs});
-    api.merge("secrets", &tls.secret, json!({"type": "kubernetes.io/tls", "stringData": data})).await
+    Ok(json!({"ca.crt": bundle, "tls.crt": issued.certificate_pem, "tls.key": issued.key_pem, "inputs": inputs}))
+}
+
+fn unusable_ca_error(ca_secret: &str, error: &certificates::Error) -> CommandError {
+    CommandError::usage(format!("cannot issue a certificate from the Secret {ca_secret}")).because(error)
 }
 
 fn is_current(tls: &Secret, inputs: &str) -> bool {

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use http::Method;
-use kvnode_api::types::{BootstrapRequest, RingChangeRequest};
+use kvnode_api::types::{BootstrapRequest, HealthDocument, RingChangeRequest, RingChangeResponse, RingDocument};
 use kvnode_runtime::clock;
 use serde_json::json;
 
@@ -230,6 +230,7 @@ impl<'a> StepExecutor<'a> {
         Ok(Outcome::Advanced(format!("evicted {}", pod.name)))
     }
 
+    /// Starts a ring change, if a dry run shows that the receiving nodes can take the data. Returns a line for the log.
     async fn change_ring(
         &mut self,
         request: RingChangeRequest,
@@ -237,22 +238,14 @@ impl<'a> StepExecutor<'a> {
         observed: &ObservedRelease,
     ) -> Result<String, CommandError> {
         let (pod, ring) = observed.newest_ring().ok_or_else(|| CommandError::failed("no node reports the ring"))?;
-        // This step is never chosen while a rebalance runs. If the change that this Job started is still unfinished
-        // here, someone must have aborted it.
-        if self.has_changed_ring && ring.change.is_some() {
-            return Err(CommandError::new(Exit::Refused, "an operator aborted the rebalance")
-                .hint("repeat helm upgrade to resume it, or run helm rollback"));
-        }
+        self.refuse_if_aborted(ring)?;
 
         let client = nodes.client(pod, RING_CHANGE_TIMEOUT)?;
         let request = RingChangeRequest { epoch: Some(ring.epoch), ..request };
         let preview = client.change_ring(&RingChangeRequest { dry_run: true, ..request.clone() }).await;
         let preview = preview.map_err(|error| retryable(&error))?;
         let health = client.health().await.map_err(|error| retryable(&error))?;
-        let obstacles = receivers::find_obstacles(&preview, &health);
-        if !obstacles.is_empty() {
-            return Err(CommandError::failed(receivers::describe(&obstacles)));
-        }
+        check_receivers(&preview, &health)?;
 
         // The requests above may have been slow, and a rollback may have started meanwhile.
         if record::load(self.api).await?.desired.as_ref() != Some(&self.api.release.nodes) {
@@ -263,6 +256,25 @@ impl<'a> StepExecutor<'a> {
         self.has_changed_ring = true;
         Ok(describe_change(&begun, &[]))
     }
+
+    fn refuse_if_aborted(&self, ring: &RingDocument) -> Result<(), CommandError> {
+        // No ring change is chosen while a rebalance runs. If the change that this Job started is still unfinished
+        // here, someone must have aborted it.
+        if self.has_changed_ring && ring.change.is_some() {
+            return Err(CommandError::new(Exit::Refused, "an operator aborted the rebalance")
+                .hint("repeat helm upgrade to resume it, or run helm rollback"));
+        }
+        Ok(())
+    }
+}
+
+/// Fails if a node that would receive data is down or lacks room for it.
+fn check_receivers(preview: &RingChangeResponse, health: &HealthDocument) -> Result<(), CommandError> {
+    let obstacles = receivers::find_obstacles(preview, health);
+    if !obstacles.is_empty() {
+        return Err(CommandError::failed(receivers::describe(&obstacles)));
+    }
+    Ok(())
 }
 
 /// Returns delete options that fail if the pod has changed since it was observed, for example by becoming ready.

@@ -144,6 +144,7 @@ fn find_by<'a>(list: &'a Value, key: &str, value: &str) -> &'a Value {
     list.as_array().into_iter().flatten().find(|item| item[key] == value).unwrap_or(&Value::Null)
 }
 
+/// Reads a Pod object. `ring` is left empty, because only the node itself can report it.
 fn parse_pod(pod: &Value, stateful_sets: &[Value]) -> ObservedPod {
     let metadata = &pod["metadata"];
     let status = &pod["status"];
@@ -151,12 +152,7 @@ fn parse_pod(pod: &Value, stateful_sets: &[Value]) -> ObservedPod {
     let condition = |kind| find_by(&status["conditions"], "type", kind);
     let container_state = &find_by(&status["containerStatuses"], "name", "kvnode")["state"];
 
-    let owner_uid = &find_by(&metadata["ownerReferences"], "kind", "StatefulSet")["uid"];
-    let revision = &metadata["labels"]["controller-revision-hash"];
-    let is_outdated = stateful_sets
-        .iter()
-        .filter(|set| set["metadata"]["uid"] == *owner_uid)
-        .any(|owner| owner["status"]["updateRevision"] != *revision);
+    let is_outdated = has_outdated_template(metadata, stateful_sets);
     let is_terminating = !metadata["deletionTimestamp"].is_null();
 
     ObservedPod {
@@ -173,6 +169,16 @@ fn parse_pod(pod: &Value, stateful_sets: &[Value]) -> ObservedPod {
     }
 }
 
+/// Whether the pod with this `metadata` belongs to one of `stateful_sets` and lacks that set's latest revision.
+fn has_outdated_template(metadata: &Value, stateful_sets: &[Value]) -> bool {
+    let owner_uid = &find_by(&metadata["ownerReferences"], "kind", "StatefulSet")["uid"];
+    let revision = &metadata["labels"]["controller-revision-hash"];
+    stateful_sets
+        .iter()
+        .filter(|set| set["metadata"]["uid"] == *owner_uid)
+        .any(|owner| owner["status"]["updateRevision"] != *revision)
+}
+
 /// Describes a node that has not loaded the current Secrets. A kubelet takes a minute or two to update the files.
 pub(super) async fn find_stale_credentials(
     api: &KubernetesApi<'_>,
@@ -182,6 +188,7 @@ pub(super) async fn find_stale_credentials(
     let release = api.release;
     let tls = api.secret(&release.tls.secret).await?;
     let token_file = api.secret(&release.token_file_secret).await?;
+    // A malformed token file is compared as an empty list.
     let tokens = Tokens::parse(token_file.text("tokens")?).unwrap_or_default();
     let expected = [
         (CA, fingerprint(tls.text("ca.crt")?)),
@@ -191,18 +198,25 @@ pub(super) async fn find_stale_credentials(
     ];
 
     for pod in pods.iter().filter(|pod| release.nodes.contains(&pod.name)) {
-        // A node's metrics list the fingerprints of the files that it has loaded. One that does not respond counts as
-        // stale.
+        // A node that does not respond has no metrics, and so counts as stale.
         let metrics = nodes.client(pod, QUERY_TIMEOUT)?.metrics().await.unwrap_or_default();
-        let stale = expected.iter().find(|(file, digest)| loaded_fingerprint(&metrics, file) != Some(digest.as_str()));
-        if let Some((file, _)) = stale {
-            return Ok(Some(format!("{} has not loaded the current {file} file", pod.name)));
-        }
-        let are_connections_current = metrics.contains("\nkvnode_credentials_outdated_connections 0");
-        if !are_connections_current {
-            return Ok(Some(format!("{} is replacing its peer connections", pod.name)));
+        if let Some(reason) = describe_staleness(pod, &metrics, &expected) {
+            return Ok(Some(reason));
         }
     }
 
     Ok(None)
+}
+
+/// Describes an outdated file or peer connection in a node's `metrics`. `expected` has each file's fingerprint.
+fn describe_staleness(pod: &ObservedPod, metrics: &str, expected: &[(&str, String)]) -> Option<String> {
+    let stale = expected.iter().find(|(file, digest)| loaded_fingerprint(metrics, file) != Some(digest.as_str()));
+    if let Some((file, _)) = stale {
+        return Some(format!("{} has not loaded the current {file} file", pod.name));
+    }
+    let are_connections_current = metrics.contains("\nkvnode_credentials_outdated_connections 0");
+    if !are_connections_current {
+        return Some(format!("{} is replacing its peer connections", pod.name));
+    }
+    None
 }

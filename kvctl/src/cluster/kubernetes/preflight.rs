@@ -55,9 +55,15 @@ pub(super) fn check_volumes(release: &Release, sets: &[Value]) -> Result<(), Com
     // The revision keeps a StatefulSet if its first pod is still a desired node.
     let kept = sets.iter().filter(|set| release.nodes.contains(&format!("{}-0", name_of(set))));
     let changed: Vec<&Value> = kept.filter(|set| !ClaimTemplate::of(set).matches(&wanted)).collect();
-    let Some(ClaimTemplate { size, class }) = changed.first().copied().map(ClaimTemplate::of) else { return Ok(()) };
+    refuse_volume_changes(release, &changed)
+}
 
-    let names: Vec<&str> = changed.into_iter().map(name_of).collect();
+/// Fails if any StatefulSet is in `changed`. The advice quotes the current volume settings of the first.
+fn refuse_volume_changes(release: &Release, changed: &[&Value]) -> Result<(), CommandError> {
+    let Some(first) = changed.first() else { return Ok(()) };
+    let ClaimTemplate { size, class } = ClaimTemplate::of(first);
+
+    let names: Vec<&str> = changed.iter().copied().map(name_of).collect();
     Err(CommandError::new(Exit::Refused, "Kubernetes cannot change the volumes of a StatefulSet; nothing was changed")
         .hint(format!("to keep them, set persistence.size={size} and persistence.storageClass={class:?}"))
         .hint(format!(
@@ -93,18 +99,23 @@ impl<'a> ClaimTemplate<'a> {
 /// Returns a quantity in thousandths. Kubernetes rewrites `1.5Gi` as `1536Mi`, and `1.1Gi` as `1181116006400m`.
 fn parse_quantity(text: &str) -> Option<u128> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    // In both lists, a unit's position is its exponent. The decimal list starts at "m", which is one thousandth.
-    let binary_units = ["", "Ki", "Mi", "Gi", "Ti", "Pi"];
-    let decimal_units = ["m", "", "k", "M", "G", "T", "P"];
-    let exponent_in = |units: &[&str]| u32::try_from(units.iter().position(|known| *known == unit)?).ok();
-    let thousandths_per_unit = match exponent_in(&binary_units) {
-        Some(exponent) => 1000 * 1024u128.pow(exponent),
-        None => 1000u128.pow(exponent_in(&decimal_units)?),
-    };
+    let thousandths_per_unit = unit_in_thousandths(unit)?;
 
     // The arithmetic stays in integers to be exact: 1.5 is read as 15, and the product is divided by 10.
     let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits: u128 = format!("{integer}{fraction}").parse().ok()?;
     let decimal_places = u32::try_from(fraction.len()).ok()?;
     Some(digits.checked_mul(thousandths_per_unit)?.div_ceil(10u128.checked_pow(decimal_places)?))
+}
+
+/// Returns the size of a unit such as `Gi` in thousandths, or `None` for an unknown unit.
+fn unit_in_thousandths(unit: &str) -> Option<u128> {
+    // In both lists, a unit's position is its exponent. The decimal list starts at "m", which is one thousandth.
+    let binary_units = ["", "Ki", "Mi", "Gi", "Ti", "Pi"];
+    let decimal_units = ["m", "", "k", "M", "G", "T", "P"];
+    let exponent_in = |units: &[&str]| u32::try_from(units.iter().position(|known| *known == unit)?).ok();
+    Some(match exponent_in(&binary_units) {
+        Some(exponent) => 1000 * 1024u128.pow(exponent),
+        None => 1000u128.pow(exponent_in(&decimal_units)?),
+    })
 }

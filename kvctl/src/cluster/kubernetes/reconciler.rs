@@ -53,11 +53,13 @@ async fn follow_tokens(session: &Session, api: &KubernetesApi<'_>) {
 /// Takes one step towards starting the cluster, and is done for good once the cluster serves. If it acted in a later
 /// outage, it could recreate healthy pods from the template of a failed upgrade.
 async fn start_cluster(api: &KubernetesApi<'_>) -> Result<Outcome, CommandError> {
+    // `list_pods` needs the StatefulSets only to mark outdated pods, and only readiness matters here.
     let no_stateful_sets = &[];
     let is_serving = observe::list_pods(api, no_stateful_sets).await?.iter().any(|pod| pod.is_ready);
     if is_serving && record::load(api).await?.ring.is_some() {
         return Ok(Outcome::Done);
     }
+
     let nodes = NodeConnector::load(api).await?;
     let observed = observe::observe(api, &nodes).await?;
     StepExecutor::new(api).execute(steps::next_startup_step(api.release, &observed)?, &nodes, &observed).await

@@ -97,13 +97,15 @@ pub(super) fn next_shrink_step<'a>(release: &Release, observed: &'a ObservedRele
 
     // Every ready pod must have caught up with the removal. A removed pod that is still ready would count towards the
     // revision's smaller disruption budget.
-    let is_removed = |name: &String| !release.nodes.contains(name);
-    let lags = |pod: &&ObservedPod| {
-        let has_removed_member = pod.ring.iter().flat_map(|ring| &ring.nodes).any(|node| is_removed(&node.name));
-        pod.is_ready && (has_removed_member || is_removed(&pod.name))
-    };
-    let lagging = observed.pods.iter().find(lags);
+    let lagging = observed.pods.iter().find(|pod| pod.is_ready && lags_behind_removal(release, pod));
     Ok(lagging.map_or(Step::Done, |pod| Step::Wait(format!("{} has not finished the removal of nodes", pod.name))))
+}
+
+/// Whether the revision removes `pod` itself, or a node that the pod still has in its ring.
+fn lags_behind_removal(release: &Release, pod: &ObservedPod) -> bool {
+    let is_removed = |name: &String| !release.nodes.contains(name);
+    let mut members = pod.ring.iter().flat_map(|ring| &ring.nodes);
+    members.any(|node| is_removed(&node.name)) || is_removed(&pod.name)
 }
 
 /// The shrink step while no node reports a current ring. The recorded ring then shows which nodes would be removed.
@@ -152,19 +154,26 @@ pub(super) fn next_rollout_step<'a>(
         return Ok(step);
     }
 
+    if let Some(step) = growth_step(observed, ring, difference(&release.nodes, &members)) {
+        return Ok(step);
+    }
+    Ok(eviction_step(release, observed))
+}
+
+/// Returns the step that adds the nodes `add` once they respond, or resumes an aborted rebalance, if either is needed.
+fn growth_step(observed: &ObservedRelease, ring: &RingDocument, mut add: Vec<String>) -> Option<Step<'static>> {
     // A node that an aborted rebalance was removing is added again, because this revision keeps it.
-    let mut add = difference(&release.nodes, &members);
     add.extend(ring.change.iter().flat_map(|change| change.leaving.clone()));
     // `transfer_step` has handled a running change, so one that remains was aborted. Even an empty request resumes it.
     let has_aborted_change = ring.change.is_some();
-    if !add.is_empty() || has_aborted_change {
-        if let Some(reason) = add.iter().find_map(|name| responding_pod(observed, name).err()) {
-            return Ok(Step::Wait(reason));
-        }
-        return Ok(Step::ChangeRing { add, remove: Vec::new() });
+    if add.is_empty() && !has_aborted_change {
+        return None;
     }
 
-    Ok(eviction_step(release, observed))
+    if let Some(reason) = add.iter().find_map(|name| responding_pod(observed, name).err()) {
+        return Some(Step::Wait(reason));
+    }
+    Some(Step::ChangeRing { add, remove: Vec::new() })
 }
 
 /// The reconciler's next step: those of a rollout that start a cluster, and that cannot disturb a serving node.

@@ -105,43 +105,57 @@ pub(super) fn next_entries(
     stored: &[Entry],
     now: u64,
 ) -> Result<Vec<Entry>, CommandError> {
-    let is_in_a_secret = |entry: &Entry| secrets.hashes.values().any(|hash| *hash == entry.hash);
     let mut entries = Vec::new();
     for (name, spec) in specs {
-        let role = parse_role(name, spec)?;
-        let expiry = parse_expiry(name, spec)?;
-        let new_entry = |owner: &str, hash, expiry| {
-            let terms = Terms::new(expiry, spec.rate).with_pacing(spec.pacing.unwrap_or(true));
-            Entry::limited(role, owner, spec.prefix.as_bytes(), hash).with_terms(terms)
-        };
-
-        // These are the token's stored hashes that no Secret holds any more, newest first.
-        let stored_versions = stored.iter().filter(|old| old.owner().trim_end_matches(PREVIOUS_SUFFIX) == name);
-        let mut replaced = stored_versions.filter(|old| !is_in_a_secret(old)).peekable();
-        if let Some(hash) = secrets.hashes.get(name) {
-            entries.push(new_entry(name, *hash, expiry));
-        } else if let Some(last_known) = replaced.next_if(|old| old.owner() == name) {
-            // The Secret is unusable, so the token keeps its last hash.
-            entries.push(new_entry(name, last_known.hash, expiry));
-        }
-
-        // Replaced hashes become `NAME.previous`, `NAME.previous.previous` and so on. Each expires at the earliest of
-        // its limits, so a rewrite never extends its grace period.
-        let grace_end = now.saturating_add(spec.grace_seconds);
-        let mut owner = name.clone();
-        for old in replaced {
-            let other_limits = [expiry, old.terms().expires_at].into_iter().flatten();
-            let end = other_limits.fold(grace_end, u64::min);
-            let name_fits = owner.len() + PREVIOUS_SUFFIX.len() <= MAX_NAME;
-            if end > now && name_fits {
-                owner.push_str(PREVIOUS_SUFFIX);
-                entries.push(new_entry(&owner, old.hash, Some(end)));
-            }
-        }
+        entries.extend(entries_of_token(name, spec, secrets, stored, now)?);
     }
 
     Tokens::parse(&tokens::text(&entries))
         .map_err(|error| CommandError::usage("the nodes would refuse these tokens").because(&error))?;
+    Ok(entries)
+}
+
+/// Returns the current entry of the token `name`, followed by those of its replaced hashes that are still valid.
+fn entries_of_token(
+    name: &str,
+    spec: &TokenSpec,
+    secrets: &TokenSecrets,
+    stored: &[Entry],
+    now: u64,
+) -> Result<Vec<Entry>, CommandError> {
+    let role = parse_role(name, spec)?;
+    let expiry = parse_expiry(name, spec)?;
+    let new_entry = |owner: &str, hash, expiry| {
+        let terms = Terms::new(expiry, spec.rate).with_pacing(spec.pacing.unwrap_or(true));
+        Entry::limited(role, owner, spec.prefix.as_bytes(), hash).with_terms(terms)
+    };
+
+    let is_in_a_secret = |entry: &Entry| secrets.hashes.values().any(|hash| *hash == entry.hash);
+    // These are the token's stored hashes that no Secret holds any more, newest first.
+    let stored_versions = stored.iter().filter(|old| old.owner().trim_end_matches(PREVIOUS_SUFFIX) == name);
+    let mut replaced = stored_versions.filter(|old| !is_in_a_secret(old)).peekable();
+
+    let mut entries = Vec::new();
+    if let Some(hash) = secrets.hashes.get(name) {
+        entries.push(new_entry(name, *hash, expiry));
+    } else if let Some(last_known) = replaced.next_if(|old| old.owner() == name) {
+        // The Secret is unusable, so the token keeps its last hash.
+        entries.push(new_entry(name, last_known.hash, expiry));
+    }
+
+    // Replaced hashes become `NAME.previous`, `NAME.previous.previous` and so on. Each expires at the earliest of
+    // its limits, so a rewrite never extends its grace period.
+    let grace_end = now.saturating_add(spec.grace_seconds);
+    let mut owner = name.to_owned();
+    for old in replaced {
+        let other_limits = [expiry, old.terms().expires_at].into_iter().flatten();
+        let end = other_limits.fold(grace_end, u64::min);
+        let name_fits = owner.len() + PREVIOUS_SUFFIX.len() <= MAX_NAME;
+        if end > now && name_fits {
+            owner.push_str(PREVIOUS_SUFFIX);
+            entries.push(new_entry(&owner, old.hash, Some(end)));
+        }
+    }
     Ok(entries)
 }
 

@@ -48,23 +48,26 @@ impl LostData {
     fn choices(&self, now: u64) -> [String; 3] {
         let (backup_status, source) = match &self.backup {
             None => ("kvctl knows of no backup; to look for one: kvctl backup --list SOURCE".to_owned(), None),
-            Some(BackupNote { location, taken }) => {
-                let path = Path::new(location);
-                let age = format_age(now.saturating_sub(*taken));
-                // A location such as an S3 URL cannot be checked here, so it is assumed to exist.
-                let is_local_file = path.is_absolute();
-                if is_local_file && !path.exists() {
-                    (format!("the newest known backup, {age} old, is no longer at {}", quote_path(path)), None)
-                } else {
-                    (format!("the newest known backup is {age} old"), Some(quote_path(path)))
-                }
-            }
+            Some(backup) => describe_backup(backup, now),
         };
         [
             backup_status,
             format!("to restore it: kvctl cluster up --restore-from {}", source.as_deref().unwrap_or("SOURCE")),
             "to continue without the data: kvctl cluster up --start-empty".to_owned(),
         ]
+    }
+}
+
+/// Returns a sentence about the backup, and its quoted location unless the backup is known to be gone.
+fn describe_backup(BackupNote { location, taken }: &BackupNote, now: u64) -> (String, Option<String>) {
+    let path = Path::new(location);
+    let age = format_age(now.saturating_sub(*taken));
+    // A location such as an S3 URL cannot be checked here, so it is assumed to exist.
+    let is_local_file = path.is_absolute();
+    if is_local_file && !path.exists() {
+        (format!("the newest known backup, {age} old, is no longer at {}", quote_path(path)), None)
+    } else {
+        (format!("the newest known backup is {age} old"), Some(quote_path(path)))
     }
 }
 

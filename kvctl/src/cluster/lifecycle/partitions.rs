@@ -32,9 +32,7 @@ fn shortage_warning(partitions: u32, replicas: u32, zone_sizes: &[u32]) -> Optio
     }
 
     let largest_zone = *zone_sizes.iter().max()?;
-    // The ring spreads a partition's replicas over the zones as evenly as their sizes allow.
-    let fits_all_replicas = |per_zone: &u32| zone_sizes.iter().map(|size| size.min(per_zone)).sum::<u32>() >= replicas;
-    let replicas_per_zone = (1..=replicas).find(fits_all_replicas)?;
+    let replicas_per_zone = most_replicas_in_one_zone(replicas, zone_sizes)?;
     let fewest_per_node = |partitions: u32| {
         let cluster_average = partitions * replicas / nodes;
         let limit_in_largest_zone = partitions * replicas_per_zone / largest_zone;
@@ -53,6 +51,13 @@ fn shortage_warning(partitions: u32, replicas: u32, zone_sizes: &[u32]) -> Optio
          needs {MIN_PARTITIONS_PER_NODE} on each\n         \
          give a new cluster `partitions: {suggested}` or more; an existing one cannot change it, so prefer larger nodes"
     ))
+}
+
+/// Returns how many of a partition's `replicas` the fullest zone gets, or `None` if the zones have too few nodes.
+fn most_replicas_in_one_zone(replicas: u32, zone_sizes: &[u32]) -> Option<u32> {
+    // The ring spreads a partition's replicas over the zones as evenly as their sizes allow.
+    let fits_all_replicas = |per_zone: &u32| zone_sizes.iter().map(|size| size.min(per_zone)).sum::<u32>() >= replicas;
+    (1..=replicas).find(fits_all_replicas)
 }
 
 #[cfg(test)]

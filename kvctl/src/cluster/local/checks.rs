@@ -44,6 +44,7 @@ async fn health_checks(dir: &ClusterDir, check_data: DataCheck) -> Vec<DoctorChe
     }
 }
 
+/// Checks the saved state, the certificates and the binaries. A cluster without saved state has nothing to check.
 fn state_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
     let saved = match dir.load() {
         Ok(Some(saved)) => saved,
@@ -65,30 +66,29 @@ fn check_certificates(dir: &ClusterDir, topology: &Topology) -> DoctorCheck {
     let rows = certificates::read_expiries(dir, topology.nodes().iter().map(|node| &node.name));
     // An unreadable certificate has no `days_left`, and `None` sorts before every number.
     let most_urgent = rows.iter().min_by_key(|row| row.days_left);
-    let check = match most_urgent.map(|row| (row, row.days_left)) {
-        Some((row, Some(days))) => {
-            let grade = match days {
-                ..0 => CheckGrade::Fail,
-                0..certificates::WARN_DAYS => CheckGrade::Warning,
-                _ => CheckGrade::Ok,
-            };
-            DoctorCheck::new(
-                "certificates",
-                grade,
-                format!("the certificate of {} expires first, in {days} days", row.of),
-            )
-        }
-        Some((row, None)) => {
-            let problem = row.problem.clone().unwrap_or_default();
-            DoctorCheck::new("certificates", CheckGrade::Fail, format!("certificate of {}: {problem}", row.of))
-        }
-        None => DoctorCheck::new("certificates", CheckGrade::Unknown, "no certificates were found"),
+    let (grade, found) = match most_urgent {
+        Some(expiry) => grade_earliest_expiry(expiry),
+        None => (CheckGrade::Unknown, "no certificates were found".to_owned()),
     };
 
     // `read_expiries` lists the CA first.
     let is_ca_expiring = rows.first().and_then(|ca| ca.days_left).is_some_and(|days| days < certificates::WARN_DAYS);
     let fix = if is_ca_expiring { "kvctl certs rotate-ca" } else { "kvctl certs renew" };
-    check.with_fix(fix)
+    DoctorCheck::new("certificates", grade, found).with_fix(fix)
+}
+
+fn grade_earliest_expiry(expiry: &certificates::CertificateExpiry) -> (CheckGrade, String) {
+    let owner = &expiry.of;
+    let Some(days) = expiry.days_left else {
+        let problem = expiry.problem.as_deref().unwrap_or_default();
+        return (CheckGrade::Fail, format!("certificate of {owner}: {problem}"));
+    };
+    let grade = match days {
+        ..0 => CheckGrade::Fail,
+        0..certificates::WARN_DAYS => CheckGrade::Warning,
+        _ => CheckGrade::Ok,
+    };
+    (grade, format!("the certificate of {owner} expires first, in {days} days"))
 }
 
 /// Checks that all nodes run the same binary, and that its file was not replaced, which would change the next start.
@@ -98,8 +98,7 @@ fn check_binaries(dir: &ClusterDir, topology: &Topology) -> DoctorCheck {
         topology.nodes().iter().filter_map(|node| Some((&node.name, process::find_for_node(dir, &node.name)?)));
     let running: Vec<_> = running.collect();
 
-    let executable = |record: &ProcessRecord| PathBuf::from(format!("/proc/{}/exe", record.pid));
-    let replaced = running.iter().filter(|(_, record)| !artifacts::same_file(&executable(record), &record.program));
+    let replaced = running.iter().filter(|(_, record)| is_binary_replaced(record));
     let replaced: Vec<String> = replaced.map(|(name, _)| name.to_string()).collect();
     if !replaced.is_empty() {
         let found = format!("{}: the binary was replaced after the node started", replaced.join(", "));
@@ -117,4 +116,10 @@ fn check_binaries(dir: &ClusterDir, topology: &Topology) -> DoctorCheck {
         _ => DoctorCheck::new(title, CheckGrade::Warning, format!("the nodes run different binaries: {list}"))
             .with_fix("finish the upgrade: kvctl rolling-restart --resume"),
     }
+}
+
+/// Whether the file that a process runs is no longer the one at the path that it was started from.
+fn is_binary_replaced(record: &ProcessRecord) -> bool {
+    let running_binary = PathBuf::from(format!("/proc/{}/exe", record.pid));
+    !artifacts::same_file(&running_binary, &record.program)
 }

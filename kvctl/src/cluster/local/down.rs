@@ -31,6 +31,7 @@ pub(super) enum StopOutcome {
     Killed,
 }
 
+/// Stops all nodes. With `--delete-data`, it also deletes the cluster's directory and context.
 pub(crate) async fn run(
     session: &Session,
     request: &ClusterRequest,
@@ -52,25 +53,8 @@ pub(crate) async fn run(
 
     let progress = session.ui.progress();
     let stops = running.iter().map(|(node, record)| stop(&dir, node, record, options.grace, &progress));
-    let mut report = DownReport {
-        cluster: dir.cluster().to_string(),
-        stopped: Vec::new(),
-        killed: Vec::new(),
-        data_deleted: options.delete_data,
-    };
-    let mut failure = None;
-    for ((node, _), outcome) in running.iter().zip(join_all(stops).await) {
-        match outcome {
-            Ok(StopOutcome::WasNotRunning) => {}
-            Ok(StopOutcome::Stopped) => report.stopped.push(node.name.to_string()),
-            Ok(StopOutcome::Killed) => report.killed.push(node.name.to_string()),
-            Err(error) => failure = Some(error),
-        }
-    }
-
-    if let Some(failure) = failure {
-        return Err(failure);
-    }
+    let outcomes = join_all(stops).await;
+    let report = build_report(&dir, &running, outcomes, options)?;
 
     delete_process_records(&dir, &topology);
     if options.delete_data {
@@ -82,6 +66,35 @@ pub(crate) async fn run(
     drop(lock);
 
     print_report(session, &report)
+}
+
+/// Reports the `outcomes` of stopping the `running` nodes. If any stop failed, the last error is returned instead.
+fn build_report(
+    dir: &ClusterDir,
+    running: &[(&TopologyNode, ProcessRecord)],
+    outcomes: Vec<Result<StopOutcome, CommandError>>,
+    options: &DownOptions,
+) -> Result<DownReport, CommandError> {
+    let mut report = DownReport {
+        cluster: dir.cluster().to_string(),
+        stopped: Vec::new(),
+        killed: Vec::new(),
+        data_deleted: options.delete_data,
+    };
+    let mut failure = None;
+    for ((node, _), outcome) in running.iter().zip(outcomes) {
+        match outcome {
+            Ok(StopOutcome::WasNotRunning) => {}
+            Ok(StopOutcome::Stopped) => report.stopped.push(node.name.to_string()),
+            Ok(StopOutcome::Killed) => report.killed.push(node.name.to_string()),
+            Err(error) => failure = Some(error),
+        }
+    }
+
+    if let Some(failure) = failure {
+        return Err(failure);
+    }
+    Ok(report)
 }
 
 fn running_nodes<'a>(dir: &ClusterDir, topology: &'a Topology) -> Vec<(&'a TopologyNode, ProcessRecord)> {

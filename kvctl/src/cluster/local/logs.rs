@@ -104,12 +104,7 @@ impl LogTail {
         let (current_inode, length) = file.metadata().map(|file| (file.ino(), file.len())).unwrap_or_default();
         if current_inode != self.inode {
             // The log was rotated, so the rest of the previous file comes first.
-            let rotated = File::open(log_file::rotated_path(&self.path));
-            let is_previous_file =
-                |rotated: &File| rotated.metadata().is_ok_and(|metadata| metadata.ino() == self.inode);
-            if let Some(rotated) = rotated.ok().filter(is_previous_file) {
-                self.fill_buffer(rotated);
-            }
+            self.buffer_rest_of_rotated_file();
             self.inode = current_inode;
             self.position = 0;
         }
@@ -120,6 +115,20 @@ impl LogTail {
         }
 
         self.fill_buffer(file);
+        self.take_complete_lines()
+    }
+
+    /// Does nothing unless the rotated file is the one that was being read.
+    fn buffer_rest_of_rotated_file(&mut self) {
+        let rotated = File::open(log_file::rotated_path(&self.path));
+        let is_previous_file = |rotated: &File| rotated.metadata().is_ok_and(|metadata| metadata.ino() == self.inode);
+        if let Some(rotated) = rotated.ok().filter(is_previous_file) {
+            self.fill_buffer(rotated);
+        }
+    }
+
+    /// Removes the complete lines from the buffer and parses them. An unfinished last line stays.
+    fn take_complete_lines(&mut self) -> Vec<LogLine> {
         let Some(end) = self.buffer.iter().rposition(|byte| *byte == b'\n') else { return Vec::new() };
         let complete_lines: Vec<u8> = self.buffer.drain(..=end).collect();
         let text = String::from_utf8_lossy(&complete_lines);

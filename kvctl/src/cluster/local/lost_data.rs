@@ -24,14 +24,7 @@ pub(super) async fn find(
     topology: &Topology,
 ) -> Result<Option<LostData>, CommandError> {
     let has_served = saved.is_some_and(|saved| saved.formed);
-    if !has_served {
-        return Ok(None);
-    }
-
-    let mut stores =
-        topology.nodes().iter().flat_map(|node| STORE_DIRS.map(|engine| dir.data_dir(&node.name).join(engine)));
-    // A directory that cannot be read may hold a store.
-    if stores.any(|store| store.try_exists().unwrap_or(true)) {
+    if !has_served || may_have_store_on_disk(dir, topology) {
         return Ok(None);
     }
 
@@ -48,10 +41,21 @@ pub(super) async fn find(
         return Ok(None);
     }
 
+    Err(deleted_stores_error(dir))
+}
+
+fn may_have_store_on_disk(dir: &ClusterDir, topology: &Topology) -> bool {
+    let mut stores =
+        topology.nodes().iter().flat_map(|node| STORE_DIRS.map(|engine| dir.data_dir(&node.name).join(engine)));
+    // A directory that cannot be read may hold a store.
+    stores.any(|store| store.try_exists().unwrap_or(true))
+}
+
+fn deleted_stores_error(dir: &ClusterDir) -> CommandError {
     let message =
         format!("the stores of {} were deleted, and only its running nodes still have the data", dir.cluster());
-    Err(CommandError::new(Exit::Refused, message)
+    CommandError::new(Exit::Refused, message)
         .hint("nothing was changed; save the data first: kvctl backup DIRECTORY")
         .hint("then stop the nodes: kvctl cluster down")
-        .hint("then restore: kvctl cluster up --restore-from DIRECTORY"))
+        .hint("then restore: kvctl cluster up --restore-from DIRECTORY")
 }

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use infra::processes::{LocalObservation, ProcessAction, ProcessBlocker, ProcessPlan};
+use infra::topology::NodeName;
 use serde::Serialize;
 
 use super::lost_data;
@@ -101,22 +102,26 @@ fn show(
             ring: if resize_plan.is_empty() { None } else { Some(resize_plan) },
         })?;
     } else {
-        let (verdict, details) = verdict_and_details(process_plan, resize_plan);
-
-        let tone = if unchanged {
-            Tone::Good
-        } else if process_plan.blockers.is_empty() {
-            Tone::Warning
-        } else {
-            Tone::Bad
-        };
-        session.ui.line(format!("{}  {}: {details}", session.ui.paint(tone, &verdict), target.dir.cluster()))?;
+        session.ui.line(headline(session, target, process_plan, resize_plan))?;
         for line in ports_taken.iter().map(String::as_str).chain(resize_plan.to_string().lines()) {
             session.ui.line(format!("  {line}"))?;
         }
     }
 
     Ok(if unchanged { Exit::Ok } else { Exit::Findings })
+}
+
+fn headline(session: &Session, target: &LocalTarget, process_plan: &ProcessPlan, resize_plan: &ResizePlan) -> String {
+    let (verdict, details) = verdict_and_details(process_plan, resize_plan);
+
+    let tone = if process_plan.is_empty() && resize_plan.is_empty() {
+        Tone::Good
+    } else if process_plan.blockers.is_empty() {
+        Tone::Warning
+    } else {
+        Tone::Bad
+    };
+    format!("{}  {}: {details}", session.ui.paint(tone, &verdict), target.dir.cluster())
 }
 
 /// Returns the verdict on both plans, and the text that follows it.
@@ -155,18 +160,20 @@ pub(super) fn port_conflicts(target: &LocalTarget, process_plan: &ProcessPlan) -
             ProcessAction::Start => needed.extend(ports::node_addresses(node)),
             ProcessAction::Restart { .. } => {
                 // The node holds the addresses on its command line. If that is unknown, all its addresses are checked.
-                let record = ProcessRecord::load(&target.dir.process_file(&node.name)).ok().flatten();
-                let running_arguments = record.map(|record| record.arguments).unwrap_or_default();
-                needed.extend(
-                    ports::node_addresses(node)
-                        .into_iter()
-                        .filter(|socket| !running_arguments.contains(&socket.address.to_string())),
-                );
+                let arguments = recorded_arguments(target, &node.name);
+                let sockets = ports::node_addresses(node).into_iter();
+                needed.extend(sockets.filter(|socket| !arguments.contains(&socket.address.to_string())));
             }
             ProcessAction::Keep | ProcessAction::Await | ProcessAction::Adopt { .. } => {}
         }
     }
     ports::find_conflicts(needed)
+}
+
+/// Returns the arguments that a node was started with, or none if its process record is missing or unreadable.
+fn recorded_arguments(target: &LocalTarget, node: &NodeName) -> Vec<String> {
+    let record = ProcessRecord::load(&target.dir.process_file(node)).ok().flatten();
+    record.map(|record| record.arguments).unwrap_or_default()
 }
 
 /// Finds the kvnode binary: the given one, else the cluster's saved one, else the default.

@@ -38,24 +38,14 @@ pub(super) fn print_up_report(
     Ok(Exit::Ok)
 }
 
+/// Renders the summary and the suggested commands. `first_node` is the name and pid of the node to suggest killing.
 fn render_report(
     target: &LocalTarget,
     context: &ClusterContext,
     first_node: Option<(String, Option<u32>)>,
     changed: bool,
 ) -> String {
-    let topology = &target.topology;
-    let tolerance =
-        if topology.survives_zone_loss() { "any one zone may fail" } else { "it cannot survive the loss of a zone" };
-    let nodes = topology.nodes().len();
-    let zones = topology.zone_count();
-    let state = if changed { "is up" } else { "was up already, nothing to do" };
-    let cluster = &context.cluster;
-    let mut text = format!(
-        "Cluster {cluster} {state}: {} in {}; {tolerance}.\n\n",
-        pluralize(nodes, "node"),
-        pluralize(zones, "zone")
-    );
+    let mut text = render_summary(target, context, changed);
 
     let endpoint = context.endpoints.first().cloned().unwrap_or_default();
     text.push_str(&format!(
@@ -69,4 +59,16 @@ fn render_report(
     }
     text.push_str("  stop it   kvctl cluster down          (data stays; --delete-data removes it)");
     text
+}
+
+/// Renders the opening paragraph. `changed` is whether `up` had anything to do.
+fn render_summary(target: &LocalTarget, context: &ClusterContext, changed: bool) -> String {
+    let topology = &target.topology;
+    let tolerance =
+        if topology.survives_zone_loss() { "any one zone may fail" } else { "it cannot survive the loss of a zone" };
+    let nodes = topology.nodes().len();
+    let zones = topology.zone_count();
+    let state = if changed { "is up" } else { "was up already, nothing to do" };
+    let cluster = &context.cluster;
+    format!("Cluster {cluster} {state}: {} in {}; {tolerance}.\n\n", pluralize(nodes, "node"), pluralize(zones, "zone"))
 }
