@@ -63,7 +63,8 @@ pub enum LoadError {
 }
 
 impl UndoRecord {
-    /// Records a step before it is applied. Returns `None` for a step that changes nothing.
+    /// Records a step before it is applied. Returns `None` for a step that only waits, and for an update of a resource
+    /// that was not observed, because there is no earlier state to restore.
     #[must_use]
     pub fn of(step: &PlanStep, observed: &ObservedCluster) -> Option<Self> {
         let observed_by_id = |id: &str| {

@@ -58,38 +58,44 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
     let (valid, expired): (Vec<&Waiver>, Vec<&Waiver>) = waivers.iter().partition(|waiver| day <= waiver.until);
     let mut waived = WaivedReport { report, waived: 0, expired: Vec::new(), unused: Vec::new() };
     for waiver in valid {
-        // A waiver accepts a finding by naming it, or through grants: the packets that it accepts for a group.
-        let grants = WaiverGrants::of(waiver);
-        let mut is_used = false;
-        for finding in &mut waived.report.findings {
-            let mut accepts = covers_finding(waiver, finding);
-            is_used |= accepts;
-            for grant in grants.matching(finding) {
-                let effect = grant.apply(finding);
-                accepts |= effect.accepts;
-                is_used |= effect.is_used;
-            }
-            if accepts && finding.accepted.is_none() {
-                let reason = waiver.reason.clone();
-                let until = Some(waiver.until.to_string());
-                finding.accepted = Some(FindingAcceptance { by: "waiver".to_owned(), reason, until });
-                waived.waived += 1;
-            }
-        }
-
-        // A check that was skipped or undetermined does not show that its waiver is unnecessary.
-        if !is_used && waived.report.is_conclusive(&waiver.check) {
-            waived.unused.push(waiver.clone());
-        }
+        apply_waiver(waiver, &mut waived);
     }
 
     pass_checks_with_waived_unknowns(&mut waived.report);
     waived.expired = expired.iter().map(|waiver| (*waiver).clone()).collect();
+    // A report lists the expiry check, even as passed, only if there are waivers to check.
     if !waivers.is_empty() {
         report_expired(&mut waived.report, &expired);
     }
     waived.report.sort_and_update_verdict();
     Ok(waived)
+}
+
+/// Marks and counts the findings that an unexpired waiver accepts, or lists the waiver as unused.
+fn apply_waiver(waiver: &Waiver, outcome: &mut WaivedReport) {
+    // A waiver accepts a finding by naming it, or through grants: the packets that it accepts for a group.
+    let grants = WaiverGrants::of(waiver);
+    let mut is_used = false;
+    for finding in &mut outcome.report.findings {
+        let mut accepts = covers_finding(waiver, finding);
+        is_used |= accepts;
+        for grant in grants.matching(finding) {
+            let effect = grant.apply(finding);
+            accepts |= effect.accepts;
+            is_used |= effect.is_used;
+        }
+        if accepts && finding.accepted.is_none() {
+            let reason = waiver.reason.clone();
+            let until = Some(waiver.until.to_string());
+            finding.accepted = Some(FindingAcceptance { by: "waiver".to_owned(), reason, until });
+            outcome.waived += 1;
+        }
+    }
+
+    // A check that was skipped or undetermined does not show that its waiver is unnecessary.
+    if !is_used && outcome.report.is_conclusive(&waiver.check) {
+        outcome.unused.push(waiver.clone());
+    }
 }
 
 fn refuse_unknown_checks(waivers: &[Waiver]) -> Result<(), WaiveError> {

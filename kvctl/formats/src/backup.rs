@@ -211,15 +211,29 @@ impl BackupVerifier {
         }
 
         if !is_metadata_line(line) {
-            let (entry, unknown_fields) = Line::read(line).map_err(|error| error.to_string())?;
-            let room = MAX_UNKNOWN_FIELDS.saturating_sub(self.skipped.len());
-            self.skipped.extend(unknown_fields.into_iter().take(room));
-            self.position.keys += 1;
-            self.position.last.clone_from(&entry.key);
+            let entry = self.read_entry(line)?;
             self.advance(raw, line);
             return Ok(Some(entry));
         }
 
+        self.check_metadata(line)?;
+        self.advance(raw, line);
+        self.verified = self.position.clone();
+        Ok(None)
+    }
+
+    /// Parses and counts an entry, and notes the names of its unknown fields.
+    fn read_entry(&mut self, line: &[u8]) -> Result<Line, String> {
+        let (entry, unknown_fields) = Line::read(line).map_err(|error| error.to_string())?;
+        let room = MAX_UNKNOWN_FIELDS.saturating_sub(self.skipped.len());
+        self.skipped.extend(unknown_fields.into_iter().take(room));
+        self.position.keys += 1;
+        self.position.last.clone_from(&entry.key);
+        Ok(entry)
+    }
+
+    /// Checks a header or checksum line against the lines before it, and stores the header and the trailer.
+    fn check_metadata(&mut self, line: &[u8]) -> Result<(), String> {
         match serde_json::from_slice::<MetadataLine>(line).map_err(|_| "this header or checksum is corrupt")? {
             MetadataLine::Backup(_) if self.head.is_some() => return Err("another backup begins here".to_owned()),
             MetadataLine::Backup(head) if head.version == VERSION => self.head = Some(head),
@@ -234,10 +248,7 @@ impl BackupVerifier {
             MetadataLine::SoFar(_) => {}
             MetadataLine::End(sum) => self.end = Some(sum),
         }
-
-        self.advance(raw, line);
-        self.verified = self.position.clone();
-        Ok(None)
+        Ok(())
     }
 
     fn advance(&mut self, raw: &[u8], line: &[u8]) {
@@ -311,10 +322,9 @@ impl<'a> BackupReader<'a> {
     /// See [`Error`].
     pub fn next_key(&mut self) -> Result<Option<Line>, Error> {
         while let Some((number, line)) = self.lines.next()? {
-            if let Some(key) =
-                self.checker.check_line(line).map_err(|why| Error::Damaged(format!("line {number}: {why}")))?
-            {
-                return Ok(Some(key));
+            let entry = self.checker.check_line(line).map_err(|why| Error::Damaged(format!("line {number}: {why}")))?;
+            if entry.is_some() {
+                return Ok(entry);
             }
         }
         match self.checker.end {

@@ -41,8 +41,9 @@ pub enum ChoiceError {
 /// No backup matches, or the choice is ambiguous.
 pub fn choose<'a>(entries: &'a [BackupEntry], wanted: &BackupCriteria<'_>) -> Result<&'a BackupEntry, ChoiceError> {
     let mut candidates = filter_by_cluster(entries, wanted)?;
-    let covering = covering_tags(wanted);
-    let holds_wanted_keys = |entry: &&BackupEntry| covering.contains(&entry.series.prefix);
+    let usable_prefixes = covering_tags(wanted);
+    // A backup holds the wanted keys if its prefix is the wanted one or a start of it, such as the empty prefix.
+    let holds_wanted_keys = |entry: &&BackupEntry| usable_prefixes.contains(&entry.series.prefix);
     if candidates.iter().any(holds_wanted_keys) {
         candidates.retain(holds_wanted_keys);
     } else if wanted.prefix.is_some() {
@@ -96,14 +97,8 @@ pub fn find_restore_concerns<'a>(
     wanted: &BackupCriteria<'_>,
     now_micros: u64,
 ) -> Vec<RestoreConcern<'a>> {
-    let mut covering = covering_tags(wanted);
-    covering.insert(chosen.series.prefix.clone());
-    // The newest other backup with the wanted data. One that is dated in the future is the last choice.
-    let newest_other = |fits: &dyn Fn(&BackupEntry) -> bool| {
-        let has_data = |entry: &&BackupEntry| !entry.is_empty() && covering.contains(&entry.series.prefix);
-        let others = entries.iter().filter(has_data).filter(|entry| *entry != chosen && fits(entry));
-        others.max_by_key(|entry| (!is_future_dated(entry, now_micros), entry.micros))
-    };
+    let alternatives = rank_alternatives(entries, chosen, wanted, now_micros);
+    let newest_other = |fits: &dyn Fn(&BackupEntry) -> bool| alternatives.iter().copied().rfind(|entry| fits(entry));
     let is_same_cluster = |entry: &BackupEntry| entry.series.is_same_cluster(&chosen.series);
     // A predecessor is a lost cluster of the same name. Its backups count only if the user named no cluster.
     let is_predecessor = |entry: &BackupEntry| {
@@ -117,12 +112,9 @@ pub fn find_restore_concerns<'a>(
         });
     }
     if is_future_dated(chosen, now_micros) {
-        // While the chosen backup's date is still ahead, any other may be newer. Afterwards, only one that was stored
-        // no earlier may be.
-        let is_still_ahead = is_later(chosen.micros, now_micros);
-        let may_be_newer = |entry: &BackupEntry| is_still_ahead || entry.modified_micros >= chosen.modified_micros;
-        let alternative =
-            newest_other(&|entry| is_same_cluster(entry) && !is_future_dated(entry, now_micros) && may_be_newer(entry));
+        let alternative = newest_other(&|entry| {
+            is_same_cluster(entry) && !is_future_dated(entry, now_micros) && may_be_newer(entry, chosen, now_micros)
+        });
         concerns.push(RestoreConcern::FutureDated { alternative });
     }
 
@@ -143,6 +135,27 @@ pub fn find_restore_concerns<'a>(
     concerns
 }
 
+/// Returns the other backups that hold the wanted data, worst first: the future-dated ones, then the rest by date.
+fn rank_alternatives<'a>(
+    entries: &'a [BackupEntry],
+    chosen: &BackupEntry,
+    wanted: &BackupCriteria<'_>,
+    now_micros: u64,
+) -> Vec<&'a BackupEntry> {
+    let mut usable_prefixes = covering_tags(wanted);
+    usable_prefixes.insert(chosen.series.prefix.clone());
+    let has_data = |entry: &&BackupEntry| !entry.is_empty() && usable_prefixes.contains(&entry.series.prefix);
+    let mut others: Vec<_> = entries.iter().filter(has_data).filter(|entry| *entry != chosen).collect();
+    others.sort_by_key(|entry| (!is_future_dated(entry, now_micros), entry.micros));
+    others
+}
+
+/// Whether `entry` may hold newer data than a future-dated backup. While that date is still ahead, any backup may.
+/// Afterwards, only one that was stored no earlier may.
+fn may_be_newer(entry: &BackupEntry, future_dated: &BackupEntry, now_micros: u64) -> bool {
+    is_later(future_dated.micros, now_micros) || entry.modified_micros >= future_dated.modified_micros
+}
+
 /// Whether `wanted` is the name or the id of the series' cluster.
 #[must_use]
 pub fn matches_cluster(series: &BackupSeries, wanted: &str) -> bool {
@@ -150,6 +163,7 @@ pub fn matches_cluster(series: &BackupSeries, wanted: &str) -> bool {
     series.cluster == sanitize_cluster_name(wanted) || series.id.as_ref().is_some_and(is_id)
 }
 
+/// Returns the backups of the cluster that the user named, else of the one that is restored into, else of the only one.
 fn filter_by_cluster<'a>(
     entries: &'a [BackupEntry],
     wanted: &BackupCriteria<'_>,
@@ -172,8 +186,12 @@ fn filter_by_cluster<'a>(
         (None, _) => entries.iter().collect(),
     };
 
-    // All candidates must be of one cluster. They are compared with one that has an id if possible, because a backup
-    // without an id matches every cluster of its name.
+    require_one_cluster(candidates)
+}
+
+/// Returns `candidates` if there are any, and all are backups of one cluster.
+fn require_one_cluster(candidates: Vec<&BackupEntry>) -> Result<Vec<&BackupEntry>, ChoiceError> {
+    // A backup without an id matches every cluster of its name, so one with an id is the stricter reference.
     let with_id = candidates.iter().find(|entry| entry.series.id.is_some());
     let representative = with_id.or(candidates.first()).ok_or(ChoiceError::NoSuchCluster)?;
     if candidates.iter().all(|entry| entry.series.is_same_cluster(&representative.series)) {

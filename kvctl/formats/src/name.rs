@@ -173,6 +173,12 @@ pub fn parse(name: &str) -> Option<ParsedBackupName> {
     } else {
         (tags, None)
     };
+    let series = parse_series(cluster, tags)?;
+    Some(ParsedBackupName { micros, series: Some(series), contents })
+}
+
+/// Parses `tags`, the `[_ID][_PREFIX]` part of a name. A prefix tag ends in a hash that has the form of an id.
+fn parse_series(cluster: &str, tags: &str) -> Option<BackupSeries> {
     let is_prefix = |tag: &str| tag.rsplit_once('-').is_some_and(|(_, hash)| is_id(hash));
     // Each tag starts with `_`, so the first piece is empty.
     let (id, prefix) = match tags.split('_').collect::<Vec<_>>()[..] {
@@ -183,9 +189,7 @@ pub fn parse(name: &str) -> Option<ParsedBackupName> {
         _ => return None,
     };
 
-    let series =
-        BackupSeries { cluster: cluster.to_owned(), id: id.map(str::to_owned), prefix: prefix.map(str::to_owned) };
-    Some(ParsedBackupName { micros, series: Some(series), contents })
+    Some(BackupSeries { cluster: cluster.to_owned(), id: id.map(str::to_owned), prefix: prefix.map(str::to_owned) })
 }
 
 /// Parses a UTC time such as `20260131T120000.5` to microseconds since 1970.

@@ -69,18 +69,7 @@ pub fn plan<'a: 'new, 'new>(
     let all_drops = drops::find(older.iter().copied().chain([new]), &new.series);
     plan.drops.extend(all_drops.into_iter().rev().take(MAX_DROPS));
 
-    // A backup that is excluded, or whose amount of data is unknown, may stay but does not count toward `keep`.
-    let mut reliable_kept = vec![new];
-    let mut surplus = Vec::new();
-    for entry in older {
-        let stays = reliable_kept.len() < keep || plan.drops.iter().any(|drop| drop.spans(entry));
-        if !stays {
-            surplus.push(entry);
-        } else if exclusion_reason(entry).is_none() && drops::is_comparable(entry) {
-            reliable_kept.push(entry);
-        }
-    }
-
+    let (mut reliable_kept, surplus) = split_surplus(new, older, keep, &plan.drops);
     for entry in surplus {
         if !drops::is_comparable(entry) {
             plan.uncounted.push(entry);
@@ -97,6 +86,28 @@ pub fn plan<'a: 'new, 'new>(
     // The backups were visited newest first, but are deleted oldest first.
     plan.expired.reverse();
     plan
+}
+
+/// Returns the reliable backups that stay, including `new`, and the surplus: those beyond `keep` and outside every
+/// sharp drop. `older` is sorted newest first.
+fn split_surplus<'a: 'new, 'new>(
+    new: &'new BackupEntry,
+    older: Vec<&'a BackupEntry>,
+    keep: usize,
+    sharp_drops: &[SharpDrop<'new>],
+) -> (Vec<&'new BackupEntry>, Vec<&'a BackupEntry>) {
+    // A backup that is excluded, or whose amount of data is unknown, may stay but does not count toward `keep`.
+    let mut reliable_kept = vec![new];
+    let mut surplus = Vec::new();
+    for entry in older {
+        let stays = reliable_kept.len() < keep || sharp_drops.iter().any(|drop| drop.spans(entry));
+        if !stays {
+            surplus.push(entry);
+        } else if exclusion_reason(entry).is_none() && drops::is_comparable(entry) {
+            reliable_kept.push(entry);
+        }
+    }
+    (reliable_kept, surplus)
 }
 
 /// Whether a new backup makes an old one dispensable. In doubt it does not: a cluster that was lost and created again

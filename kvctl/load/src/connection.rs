@@ -93,18 +93,7 @@ impl LoadTarget {
     /// # Errors
     /// An endpoint, the certificate or the token cannot be used.
     pub fn all(endpoints: &[String], ca_pem: &[u8], token: &str) -> Result<Vec<Self>, LoadTargetError> {
-        let mut roots = rustls::RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(ca_pem) {
-            let certificate = certificate.map_err(|error| LoadTargetError::new("the certificate", error))?;
-            roots.add(certificate).map_err(|error| LoadTargetError::new("the certificate", error))?;
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| LoadTargetError::new("TLS", error))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let tls = TlsConnector::from(Arc::new(config));
+        let tls = tls_connector(ca_pem)?;
 
         let authorization = HeaderValue::from_str(&format!("Bearer {token}"));
         let mut authorization = authorization.map_err(|error| LoadTargetError::new("the token", error))?;
@@ -137,6 +126,22 @@ impl LoadTarget {
         let tls = self.tls.with_alpn(protocol.into_iter().map(Vec::from).collect());
         tls.connect(self.name.clone(), tcp).await.map_err(|_| LoadFailure::Connect)
     }
+}
+
+/// Returns a connector that trusts only the certificates in `ca_pem`.
+fn tls_connector(ca_pem: &[u8]) -> Result<TlsConnector, LoadTargetError> {
+    let mut roots = rustls::RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(ca_pem) {
+        let certificate = certificate.map_err(|error| LoadTargetError::new("the certificate", error))?;
+        roots.add(certificate).map_err(|error| LoadTargetError::new("the certificate", error))?;
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| LoadTargetError::new("TLS", error))?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Ok(TlsConnector::from(Arc::new(config)))
 }
 
 type ConnectionFuture = Pin<Box<http1::Connection<TokioIo<TlsStream<TcpStream>>, Full<Bytes>>>>;

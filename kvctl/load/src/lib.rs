@@ -179,6 +179,7 @@ impl LoadMeasurements {
         (self.begin..self.end).contains(&at)
     }
 
+    /// Records an operation's latency and the stalls that it ends. `last_success` is that of the calling loop.
     fn record_success(
         &mut self,
         is_put: bool,

@@ -170,6 +170,7 @@ impl<'a> StallRun<'a> {
         client
     }
 
+    /// Picks the key of the next request, and returns its URL path. Each `group` of clients has its own cold keys.
     fn path(&self, kind: RequestKind, is_hot: bool, group: usize) -> String {
         // Gets read the keys of puts, so that they meet replicas that disagree.
         let writer = if kind == RequestKind::Get { RequestKind::Put } else { kind };
@@ -208,6 +209,7 @@ impl<'a> StallRun<'a> {
         let tally = tallies.entry(path).or_default();
         match applied {
             Ok(true) => tally.acknowledged += 1,
+            // A compare-and-set whose condition failed has changed nothing.
             Ok(false) => {}
             Err(_) => tally.unknown += 1,
         }

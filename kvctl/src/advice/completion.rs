@@ -20,24 +20,23 @@ pub enum CompletionKind {
     Token,
 }
 
-/// Returns the kind of name that the last word needs, and the `--context` among the others. Returns `None` if static
-/// completion suffices.
+/// Returns the kind of name that the last word needs, and the `--context` among the others. Returns `None` if that word
+/// is no such name, but for example an option or a subcommand.
 pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Option<(CompletionKind, Option<String>)> {
     let (partial_word, preceding) = args.split_last()?;
 
     let mut command = grammar;
     let mut path = Vec::new();
     let mut context = None;
-    let mut positionals: Vec<&Arg> = Vec::new();
+    let mut unfilled_positionals: Vec<&Arg> = Vec::new();
     let mut preceding = preceding.iter();
     while let Some(word) = preceding.next() {
         if let Some(option) = find_option(command, word) {
             if !option.get_action().takes_values() {
                 continue;
             }
-            let attached = word.split_once('=').map(|(_, value)| value);
             // If no value follows, the option's value is the word being completed.
-            let Some(value) = attached.or_else(|| preceding.next().map(String::as_str)) else {
+            let Some(value) = take_option_value(word, &mut preceding) else {
                 return Some((kind_of_argument(&path, option)?, context));
             };
             if option.get_id() == "context" {
@@ -46,17 +45,23 @@ pub(crate) fn infer_completion_kind(grammar: &Command, args: &[String]) -> Optio
         } else if let Some(subcommand) = command.find_subcommand(word) {
             command = subcommand;
             path.push(subcommand.get_name());
-            positionals = subcommand.get_positionals().collect();
-        } else if !word.starts_with('-') && !positionals.is_empty() {
+            unfilled_positionals = subcommand.get_positionals().collect();
+        } else if !word.starts_with('-') && !unfilled_positionals.is_empty() {
             // The word is the value of the next positional argument, which then needs no completion.
-            positionals.remove(0);
+            unfilled_positionals.remove(0);
         }
     }
 
     if partial_word.starts_with('-') {
         return None;
     }
-    Some((kind_of_argument(&path, positionals.first()?)?, context))
+    Some((kind_of_argument(&path, unfilled_positionals.first()?)?, context))
+}
+
+/// Returns the value after the `=` in `option`, or else takes the next word.
+fn take_option_value<'a>(option: &'a str, following: &mut impl Iterator<Item = &'a String>) -> Option<&'a str> {
+    let attached = option.split_once('=').map(|(_, value)| value);
+    attached.or_else(|| following.next().map(String::as_str))
 }
 
 /// Finds the option that `word` names as `--long` or `-s`, with or without `=VALUE`.

@@ -138,6 +138,7 @@ impl<'a> CommandScanner<'a> {
         Self { text, command: grammar, positionals: Vec::new(), found }
     }
 
+    /// Consumes words until the command ends, and then notes how it selects its cluster and which options it accepts.
     fn run(mut self) -> Option<FoundCommand> {
         while let Some(word) = word_at(self.text, self.found.place.end) {
             let is_part_of_command = self.consume(&word);

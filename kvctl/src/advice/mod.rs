@@ -121,7 +121,7 @@ impl HintCompleter {
         output
     }
 
-    /// Appends one completed command to the output.
+    /// Appends the command `found` in `text`, with what it needs to select `cluster`, if the cluster is known.
     fn append_command(
         &self,
         output: &mut String,
@@ -145,21 +145,7 @@ impl HintCompleter {
             _ => cluster.filter(|cluster| !self.already_selects(found, text, contexts, cluster)),
         };
 
-        // If a context's name differs from its cluster's, only `--context` can select it.
-        let is_cluster_name = |name: &str| contexts.contexts.get(name).is_none_or(|context| context.cluster == name);
-        match cluster_to_add {
-            Some(name) if found.concerns == ClusterSelection::Named && is_cluster_name(name) => {
-                output.push_str(&text[program_end..found.subcommand_end]);
-                output.push_str(&format!(" {name}"));
-                output.push_str(&text[found.subcommand_end..found.place.end]);
-            }
-            Some(name) => {
-                output.push_str(&format!(" --context {name}"));
-                output.push_str(&text[program_end..found.place.end]);
-            }
-            None => output.push_str(&text[program_end..found.place.end]),
-        }
-
+        append_arguments(output, text, found, contexts, cluster_to_add);
         if let Some((option, value)) = spec_option {
             output.push_str(&format!(" --{option} {value}"));
         }
@@ -178,7 +164,7 @@ impl HintCompleter {
         }
     }
 
-    /// Whether a command already refers to this cluster.
+    /// Whether `cluster` need not be added to a command: it uses no cluster, names one itself, or defaults to this one.
     fn already_selects(&self, found: &FoundCommand, text: &str, contexts: &Contexts, cluster: &str) -> bool {
         let has_option = |option: &str| found.has(option) || self.options.iter().any(|(given, _)| *given == option);
         let needs_no_cluster = found.concerns == ClusterSelection::Nothing;
@@ -200,6 +186,31 @@ impl HintCompleter {
             None if contexts.deselected.is_some() => false,
             None => takes_cluster_name && cluster == DEFAULT_CLUSTER,
         }
+    }
+}
+
+/// Appends the words of `found` that follow `kvctl`, with `cluster_to_add` as an argument or as `--context`.
+fn append_arguments(
+    output: &mut String,
+    text: &str,
+    found: &FoundCommand,
+    contexts: &Contexts,
+    cluster_to_add: Option<&str>,
+) {
+    let program_end = found.place.start + "kvctl".len();
+    // If a context's name differs from its cluster's, only `--context` can select it.
+    let is_cluster_name = |name: &str| contexts.contexts.get(name).is_none_or(|context| context.cluster == name);
+    match cluster_to_add {
+        Some(name) if found.concerns == ClusterSelection::Named && is_cluster_name(name) => {
+            output.push_str(&text[program_end..found.subcommand_end]);
+            output.push_str(&format!(" {name}"));
+            output.push_str(&text[found.subcommand_end..found.place.end]);
+        }
+        Some(name) => {
+            output.push_str(&format!(" --context {name}"));
+            output.push_str(&text[program_end..found.place.end]);
+        }
+        None => output.push_str(&text[program_end..found.place.end]),
     }
 }
 

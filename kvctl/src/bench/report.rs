@@ -149,9 +149,30 @@ fn summarize_latencies(histogram: &Histogram<u64>) -> Option<LatencySummary> {
 
 const COLUMNS: usize = 11;
 
-/// Renders the runs as a table.
+/// Renders the runs as a table, followed by their errors and the nodes' resource usage.
 #[must_use]
 pub fn render(runs: &[BenchRun]) -> String {
+    let mut text = latency_table(runs);
+
+    for run in runs {
+        if !run.errors_by_kind.is_empty() {
+            append_errors_and_stalls(&mut text, run);
+        }
+    }
+
+    if let Some(server) = runs.last().and_then(|run| run.server.as_ref()) {
+        let nodes: Vec<String> = server
+            .nodes
+            .iter()
+            .map(|node| format!("{} {} and {:.2} cores", node.name, format_bytes(node.resident_bytes), node.cores))
+            .collect();
+        text.push_str(&format!("\nnodes at the end: {}", nodes.join(", ")));
+    }
+    text
+}
+
+/// Draws one row for each run and operation. A run without a successful operation gets a row of dashes.
+fn latency_table(runs: &[BenchRun]) -> String {
     let mut rows = Vec::new();
     for run in runs {
         for (operation, latencies) in [("put", &run.puts), ("get", &run.gets)] {
@@ -166,28 +187,16 @@ pub fn render(runs: &[BenchRun]) -> String {
 
     let headings =
         ["connections", "op", "ops/s", "p50 ms", "p90", "p99", "p99.9", "max", "gap ms", "server µs/op", "errors"];
-    let mut text = draw_table(headings, &rows);
+    draw_table(headings, &rows)
+}
 
-    for run in runs {
-        let kinds: Vec<String> = run.errors_by_kind.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
-        if !kinds.is_empty() {
-            let noun = if run.connections == 1 { "connection" } else { "connections" };
-            text.push_str(&format!("\nerrors at {} {noun}: {}", run.connections, kinds.join(", ")));
-            let gaps = &run.longest_gap.without_endpoint;
-            let gaps: Vec<String> = gaps.iter().map(|(endpoint, gap)| format!("{endpoint} {gap:.0} ms")).collect();
-            text.push_str(&format!("\nlongest stall of the clients not connected to: {}", gaps.join(", ")));
-        }
-    }
-
-    if let Some(server) = runs.last().and_then(|run| run.server.as_ref()) {
-        let nodes: Vec<String> = server
-            .nodes
-            .iter()
-            .map(|node| format!("{} {} and {:.2} cores", node.name, format_bytes(node.resident_bytes), node.cores))
-            .collect();
-        text.push_str(&format!("\nnodes at the end: {}", nodes.join(", ")));
-    }
-    text
+fn append_errors_and_stalls(text: &mut String, run: &BenchRun) {
+    let kinds: Vec<String> = run.errors_by_kind.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+    let noun = if run.connections == 1 { "connection" } else { "connections" };
+    text.push_str(&format!("\nerrors at {} {noun}: {}", run.connections, kinds.join(", ")));
+    let gaps = &run.longest_gap.without_endpoint;
+    let gaps: Vec<String> = gaps.iter().map(|(endpoint, gap)| format!("{endpoint} {gap:.0} ms")).collect();
+    text.push_str(&format!("\nlongest stall of the clients not connected to: {}", gaps.join(", ")));
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]

@@ -103,6 +103,7 @@ fn find_within(group: &Command, names: &[&str]) -> Vec<String> {
     found.map(|name| format!("{} {name}", group.get_name())).collect()
 }
 
+/// Returns the commands of the first two levels that have one of `names`. `help` is skipped, as it repeats the others.
 fn find_anywhere(grammar: &Command, names: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
     for command in grammar.get_subcommands().filter(|command| command.get_name() != "help") {

@@ -16,14 +16,25 @@ const GROUPS: [(&str, &[&str]); 6] = [
 
 /// Returns the grammar with a grouped help text. It parses the same command lines.
 pub(super) fn group_commands(grammar: Command) -> Command {
+    let text = render_grouped_list(&grammar);
+    // The template already lists the commands, so they are hidden to keep `{all-args}` from repeating them.
+    let template = format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{text}\n{{all-args}}{{after-help}}");
+    grammar
+        .help_template(template)
+        .override_usage("kvctl [OPTIONS] <COMMAND>")
+        .mut_subcommands(|command| command.hide(true))
+}
+
+/// Renders the list of commands in the order of `GROUPS`, with a title above each group.
+fn render_grouped_list(grammar: &Command) -> String {
     let order: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
     let mut list = grammar.clone().help_template("{subcommands}").mut_subcommands(|command| {
         let position = order.iter().position(|name| *name == command.get_name());
         command.display_order(position.unwrap_or(order.len()))
     });
 
-    let header = *grammar.get_styles().get_header();
-    let mut text = format!("{header}Commands:{header:#}\n");
+    let style = *grammar.get_styles().get_header();
+    let mut text = format!("{style}Commands:{style:#}\n");
     // The rendered entries follow `order`. Each group's title goes above the entry of its first command.
     let mut names = order.iter();
     for line in list.render_help().ansi().to_string().lines() {
@@ -32,18 +43,13 @@ pub(super) fn group_commands(grammar: Command) -> Command {
         if let Some(name) = entry_name
             && let Some((title, _)) = GROUPS.iter().find(|(_, members)| members.first() == Some(name))
         {
-            text.push_str(&format!(" {header}{title}:{header:#}\n"));
+            text.push_str(&format!(" {style}{title}:{style:#}\n"));
         }
         text.push_str(line);
         text.push('\n');
     }
 
-    // The template already lists the commands, so they are hidden to keep `{all-args}` from repeating them.
-    let template = format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{text}\n{{all-args}}{{after-help}}");
-    grammar
-        .help_template(template)
-        .override_usage("kvctl [OPTIONS] <COMMAND>")
-        .mut_subcommands(|command| command.hide(true))
+    text
 }
 
 #[cfg(test)]

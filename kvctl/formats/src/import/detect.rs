@@ -14,11 +14,9 @@ pub(super) fn format(sample: &str, file_name: &str) -> Option<ImportFormat> {
     let start = sample.trim_start();
     let mut lines = start.lines().map(str::trim).filter(|line| !line.is_empty());
     // An empty file is valid as JSON lines, and imports no keys.
-    let Some(first) = lines.clone().next() else { return Some(ImportFormat::Lines) };
-    if let Some(fields) = start.strip_prefix('{').map(str::trim_start).filter(|rest| rest.starts_with(['"', '}'])) {
-        let is_etcd = ["\"header\"", "\"kvs\"", "\"count\""].iter().any(|field| fields.starts_with(field));
-        // An indented object starts with a line that holds nothing else.
-        return Some(if is_etcd || first == "{" { ImportFormat::Json } else { ImportFormat::Lines });
+    let Some(first_line) = lines.clone().next() else { return Some(ImportFormat::Lines) };
+    if let Some(format) = json_object_format(start, first_line) {
+        return Some(format);
     }
 
     if has_extension(&[".csv", ".tsv"]) {
@@ -43,4 +41,15 @@ pub(super) fn format(sample: &str, file_name: &str) -> Option<ImportFormat> {
     // JSON lines are recognised even if the first one is broken, so that the user gets an error for that line.
     let is_json_lines = has_extension(&[".jsonl", ".ndjson"]) || lines.any(|line| line.starts_with("{\""));
     is_json_lines.then_some(ImportFormat::Lines)
+}
+
+/// Distinguishes a JSON document from JSON lines. Returns `None` unless `text` starts with a JSON object.
+fn json_object_format(text: &str, first_line: &str) -> Option<ImportFormat> {
+    let fields = text.strip_prefix('{')?.trim_start();
+    if !fields.starts_with(['"', '}']) {
+        return None;
+    }
+    let is_etcd = ["\"header\"", "\"kvs\"", "\"count\""].iter().any(|field| fields.starts_with(field));
+    let is_pretty_printed = first_line == "{";
+    Some(if is_etcd || is_pretty_printed { ImportFormat::Json } else { ImportFormat::Lines })
 }

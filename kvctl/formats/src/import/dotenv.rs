@@ -43,23 +43,24 @@ struct UnclosedValue {
 
 pub(super) fn read(source: impl BufRead, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
     let mut lines = BoundedLines::new(source);
-    let mut open = None;
+    let mut unclosed = None;
     while let Some((number, line)) = lines.next()? {
         let place = InputPosition::Line(number);
-        match (decode_utf8(text_file::line_content(line)), open.take()) {
-            (Err(reason), unclosed) => {
-                collector.record(place, Err(reason));
-                open = unclosed;
+        match decode_utf8(text_file::line_content(line)) {
+            Ok(line) => {
+                unclosed = match unclosed {
+                    Some(value) => parse_quoted(value, line, collector),
+                    None => parse_line(place, line, collector),
+                };
             }
-            (Ok(line), Some(unclosed)) => open = parse_quoted(unclosed, line, collector),
-            (Ok(line), None) => open = parse_line(place, line, collector),
+            Err(reason) => collector.record(place, Err(reason)),
         }
         // An unclosed quote must not pull the rest of the file into memory. It is reported below.
-        if open.as_ref().is_some_and(|open| open.value.len() as u64 > MAX_ENTRY_BYTES) {
+        if unclosed.as_ref().is_some_and(|open| open.value.len() as u64 > MAX_ENTRY_BYTES) {
             break;
         }
     }
-    if let Some(UnclosedValue { place, quote, .. }) = open {
+    if let Some(UnclosedValue { place, quote, .. }) = unclosed {
         collector.record(place, Err(format!("the quote {quote} is never closed")));
     }
     Ok(())
@@ -148,11 +149,7 @@ fn close_quote(open: &UnclosedValue, after: &str, collector: &mut EntryCollector
         return Err(STRAY_CR.to_owned());
     }
 
-    let may_be_escaped = open.quote == '\'' && open.value.ends_with('\\');
-    // In `"{"#a":1}"` and `'a\' #b'`, the apparent comment is the rest of the value.
-    let is_cut_short = (may_be_escaped || after.starts_with('#')) && after.contains(open.quote);
-    let has_trailing_text = after.trim_start().starts_with(|first| first != '#');
-    if is_cut_short || has_trailing_text {
+    if has_text_after_quote(open, after) {
         return Err(TEXT_AFTER_QUOTE.to_owned());
     }
 
@@ -160,7 +157,7 @@ fn close_quote(open: &UnclosedValue, after: &str, collector: &mut EntryCollector
         collector.warn_at(open.place, DOUBTFUL_COMMENT);
     }
     if open.quote == '\'' {
-        if may_be_escaped || open.value.contains(r"\\") {
+        if open.value.ends_with('\\') || open.value.contains(r"\\") {
             collector.warn_at(open.place, KEPT_BACKSLASH);
         }
         return build_entry(collector, &open.name, &open.value);
@@ -168,6 +165,15 @@ fn close_quote(open: &UnclosedValue, after: &str, collector: &mut EntryCollector
     let (value, warnings) = unescape(&open.value);
     warnings.into_iter().for_each(|warning| collector.warn_at(open.place, warning));
     build_entry(collector, &open.name, &value)
+}
+
+/// Whether the text `after` the closing quote holds anything other than spaces and a real comment.
+fn has_text_after_quote(open: &UnclosedValue, after: &str) -> bool {
+    let quote_looks_escaped = open.quote == '\'' && open.value.ends_with('\\');
+    // In `"{"#a":1}"` and `'a\' #b'`, the apparent comment is the rest of the value.
+    let is_cut_short = (quote_looks_escaped || after.starts_with('#')) && after.contains(open.quote);
+    let has_trailing_text = after.trim_start().starts_with(|first| first != '#');
+    is_cut_short || has_trailing_text
 }
 
 /// The value of the text between double quotes, and its warnings.

@@ -33,20 +33,22 @@ const MAX_SUSPECT_TEXT_BYTES: usize = 64;
 /// Reads one object per line. From the header of a backup on, the checksums are verified.
 pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
     let mut lines = BoundedLines::new(source);
-    let mut checker = None::<BackupVerifier>;
+    let mut current_backup = None::<BackupVerifier>;
     let mut intact_lines = 0;
     while let Some((number, raw)) = lines.next()? {
         let place = InputPosition::Line(number);
         let line = text_file::line_content(raw);
         if line.starts_with(backup::HEADER_PREFIX) {
-            let previous_backup = checker.replace(BackupVerifier::default());
-            finish_backup_verification(previous_backup, collector);
+            if let Some(previous_backup) = &current_backup {
+                warn_about_backup(previous_backup, collector);
+            }
+            current_backup = Some(BackupVerifier::default());
         }
         if line.trim_ascii().is_empty() {
             continue;
         }
 
-        let unfinished_backup = checker.as_mut().filter(|verifier| verifier.end.is_none());
+        let unfinished_backup = current_backup.as_mut().filter(|verifier| verifier.end.is_none());
         let Some(verifier) = unfinished_backup else {
             read_unverified_line(place, line, collector);
             continue;
@@ -62,7 +64,9 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
         }
     }
 
-    finish_backup_verification(checker, collector);
+    if let Some(last_backup) = &current_backup {
+        warn_about_backup(last_backup, collector);
+    }
     Ok(())
 }
 
@@ -87,12 +91,12 @@ fn decode_backup_line(line: kvclient::line::Line) -> Result<ImportEntry, String>
     })
 }
 
-fn finish_backup_verification(checker: Option<BackupVerifier>, collector: &mut EntryCollector<'_>) {
-    let Some(checker) = checker else { return };
-    checker.skipped.iter().for_each(|name| collector.unknown_field(name));
-    if checker.end.is_none() {
-        let keys = checker.position.keys;
-        let unverified = checker.position.keys - checker.verified.keys;
+/// Warns about the unknown fields of a backup that has been read, and about a missing trailer.
+fn warn_about_backup(verifier: &BackupVerifier, collector: &mut EntryCollector<'_>) {
+    verifier.skipped.iter().for_each(|name| collector.unknown_field(name));
+    if verifier.end.is_none() {
+        let keys = verifier.position.keys;
+        let unverified = verifier.position.keys - verifier.verified.keys;
         collector.warn(format!(
             "the backup is truncated after {keys} keys; no checksum covers the last {unverified} of them"
         ));
@@ -182,9 +186,28 @@ fn parse_native_entry(
         take_string(&mut fields, "key")?.ok_or_else(|| format!("the field \"key\" is missing; {EXPECTED_OBJECT}"))?;
     let key = key_text::decode(key.as_bytes()).map_err(|error| format!("the key: {error}; write % as %25"))?.into();
 
+    let value = take_native_value(place, &mut fields, collector)?;
+
+    let mut optional = |name| take_string(&mut fields, name);
+    let content_type = optional("content_type")?;
+    let content_encoding = optional("content_encoding")?;
+    let entry = ImportEntry { key, value, content_type, content_encoding, expires_at: optional("expires_at")? };
+    fields
+        .keys()
+        .filter(|name| !LISTING_FIELDS.contains(&name.as_str()))
+        .for_each(|name| collector.unknown_field(name));
+    Ok(entry)
+}
+
+/// Removes and decodes `value_text` or `value`. The latter is base64, unless the user has declared values to be text.
+fn take_native_value(
+    place: InputPosition,
+    fields: &mut Fields,
+    collector: &mut EntryCollector<'_>,
+) -> Result<Vec<u8>, String> {
     let encoding = collector.options.values;
     let with_hint = |reason: String| if encoding.is_none() { format!("{reason}; {PLAIN_TEXT_HINT}") } else { reason };
-    let value = match (take_string(&mut fields, "value").map_err(with_hint)?, take_string(&mut fields, "value_text")?) {
+    let value = match (take_string(fields, "value").map_err(with_hint)?, take_string(fields, "value_text")?) {
         (Some(_), Some(_)) => return Err(r#"it has both "value" and "value_text"; remove one"#.to_owned()),
         (None, None) => return Err(r#"it needs the field "value" (base64) or "value_text" (plain text)"#.to_owned()),
         (None, Some(text)) => text.into(),
@@ -198,23 +221,15 @@ fn parse_native_entry(
             bytes
         }
     };
-
-    let mut optional = |name| take_string(&mut fields, name);
-    let content_type = optional("content_type")?;
-    let content_encoding = optional("content_encoding")?;
-    let entry = ImportEntry { key, value, content_type, content_encoding, expires_at: optional("expires_at")? };
-    fields
-        .keys()
-        .filter(|name| !LISTING_FIELDS.contains(&name.as_str()))
-        .for_each(|name| collector.unknown_field(name));
-    Ok(entry)
+    Ok(value)
 }
 
 /// Whether valid base64 is more likely a number, a word or a path than an encoded value.
 fn looks_like_text(written: &str, decoded: &[u8]) -> bool {
     const MIN_CHARS_PER_CAPITAL: usize = 6;
 
-    if written.is_empty() || written.len() > MAX_SUSPECT_TEXT_BYTES || written.ends_with('=') {
+    let has_base64_padding = written.ends_with('=');
+    if written.is_empty() || written.len() > MAX_SUSPECT_TEXT_BYTES || has_base64_padding {
         return false;
     }
     let is_readable = |text: &str| text.chars().all(|letter| letter.is_ascii_graphic() || letter.is_ascii_whitespace());
@@ -223,9 +238,9 @@ fn looks_like_text(written: &str, decoded: &[u8]) -> bool {
     // capitals.
     let capitals = written.bytes().skip(1).filter(u8::is_ascii_uppercase).count();
     let has_few_capitals = capitals * MIN_CHARS_PER_CAPITAL <= written.len();
-    let has_one_case = has_few_capitals || !written.bytes().any(|byte| byte.is_ascii_lowercase());
+    let is_cased_like_text = has_few_capitals || !written.bytes().any(|byte| byte.is_ascii_lowercase());
     let decodes_to_text = || std::str::from_utf8(decoded).is_ok_and(is_readable);
-    has_one_case && !decodes_to_text()
+    is_cased_like_text && !decodes_to_text()
 }
 
 /// An entry of `consul kv export`, or of Consul's HTTP API, which capitalises the fields.
@@ -297,19 +312,12 @@ struct DocumentVisitor<'a, 'b> {
 }
 
 impl DocumentVisitor<'_, '_> {
-    fn entry(&mut self, value: RawEntry) {
+    /// Passes an entry that has just been read to the collector, and renews the size limit for the next one.
+    fn collect_entry(&mut self, value: RawEntry) {
         self.allowance.renew(MAX_ENTRY_BYTES);
         self.entries += 1;
         let place = InputPosition::Entry(self.entries);
-        let has_consul_flags = matches!(&value, RawEntry::Object(JsonObject { fields, .. })
-            if fields.contains_key("flags") || fields.contains_key("Flags"));
-        let entry = match self.collector.options.format {
-            Some(ImportFormat::Etcd) => parse_etcd_entry(place, value, self.collector),
-            _ if self.in_etcd_kvs => parse_etcd_entry(place, value, self.collector),
-            Some(ImportFormat::Consul) => parse_consul_entry(place, value, self.collector),
-            None if has_consul_flags => parse_consul_entry(place, value, self.collector),
-            _ => parse_native_entry(place, value, self.collector),
-        };
+        let entry = self.parse_entry(place, value);
 
         // `end_etcd` warns about an export in which every value is empty.
         let has_empty_value = entry.as_ref().is_ok_and(|entry| entry.value.is_empty());
@@ -317,6 +325,19 @@ impl DocumentVisitor<'_, '_> {
             self.non_empty_entries += 1;
         }
         self.collector.record(place, entry);
+    }
+
+    /// Parses an entry in the format that the user named, or that its position or fields reveal.
+    fn parse_entry(&mut self, place: InputPosition, value: RawEntry) -> Result<ImportEntry, String> {
+        let has_consul_flags = matches!(&value, RawEntry::Object(JsonObject { fields, .. })
+            if fields.contains_key("flags") || fields.contains_key("Flags"));
+        match self.collector.options.format {
+            Some(ImportFormat::Etcd) => parse_etcd_entry(place, value, self.collector),
+            _ if self.in_etcd_kvs => parse_etcd_entry(place, value, self.collector),
+            Some(ImportFormat::Consul) => parse_consul_entry(place, value, self.collector),
+            None if has_consul_flags => parse_consul_entry(place, value, self.collector),
+            _ => parse_native_entry(place, value, self.collector),
+        }
     }
 
     fn end_etcd(&mut self, response: &Fields) {
@@ -346,7 +367,7 @@ impl<'de> Visitor<'de> for &mut DocumentVisitor<'_, '_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
         while let Some(value) = entries.next_element()? {
-            self.entry(value);
+            self.collect_entry(value);
         }
         Ok(())
     }
@@ -371,7 +392,7 @@ impl<'de> Visitor<'de> for &mut DocumentVisitor<'_, '_> {
         if is_etcd && !object.fields.contains_key("key") {
             self.end_etcd(&object.fields);
         } else {
-            self.entry(RawEntry::Object(object));
+            self.collect_entry(RawEntry::Object(object));
         }
         Ok(())
     }

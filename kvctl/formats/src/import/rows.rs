@@ -104,14 +104,7 @@ impl CsvDialect {
 
             let end = rest.iter().position(|byte| *byte == self.separator).unwrap_or(rest.len());
             let unquoted = trim_end(&rest[..end], padding);
-            if unquoted.contains(&b'\r') {
-                return Err(STRAY_CR);
-            }
-            cells.push(match open_cell.take() {
-                Some(bytes) if unquoted.is_empty() => CsvCell { bytes, is_quoted: true },
-                Some(bytes) => return Err(quote_error(&bytes, TEXT_AFTER_QUOTE)),
-                None => CsvCell { bytes: unquoted.to_vec(), is_quoted: false },
-            });
+            cells.push(finish_cell(open_cell.take(), unquoted)?);
 
             let after_separator = rest.get(end + 1..);
             match after_separator {
@@ -121,6 +114,18 @@ impl CsvDialect {
             }
         }
     }
+}
+
+/// Builds a cell from the text inside its quotes, if it has any, and the text outside them. It must not have both.
+fn finish_cell(quoted: Option<Vec<u8>>, unquoted: &[u8]) -> Result<CsvCell, &'static str> {
+    if unquoted.contains(&b'\r') {
+        return Err(STRAY_CR);
+    }
+    Ok(match quoted {
+        Some(bytes) if unquoted.is_empty() => CsvCell { bytes, is_quoted: true },
+        Some(bytes) => return Err(quote_error(&bytes, TEXT_AFTER_QUOTE)),
+        None => CsvCell { bytes: unquoted.to_vec(), is_quoted: false },
+    })
 }
 
 /// Appends quoted text to `cell`, and returns the text after the closing quote if there is one.

@@ -60,7 +60,7 @@ fn parse_header(line: u64, text: &str, separator: u8) -> Option<CsvLayout> {
     let cells = lenient_reader(text.as_bytes(), separator).into_records().next()?.ok()?;
     let mut names: Vec<String> = cells.iter().map(column_name).collect();
 
-    // In the first line only, `name` may stand for `key`.
+    // `name` may stand for `key`, but only in the first line: further down, such a row may be data.
     if line == 1 && !names.iter().any(|name| name == "key") {
         let key_column = names.iter_mut().find(|name| *name == "name")?;
         *key_column = "key".to_owned();
@@ -94,6 +94,7 @@ fn headerless_layout(sample: &str) -> Result<CsvLayout, Error> {
     Ok(CsvLayout { separator, header_line: NO_HEADER, names, is_padded: false })
 }
 
+/// Passes the rows below the header to the collector. The header itself is read from `sample`, the start of `source`.
 pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
     let layout = find_header(sample).map_or_else(|| headerless_layout(sample), Ok)?;
     layout.check(collector)?;
@@ -134,9 +135,9 @@ fn looks_escaped(cell: &CsvCell, separator: u8) -> bool {
     // A backslash may escape itself, a quote or a line break. Tab-separated formats also have `\n`, `\r` and `\t`.
     let escapes: &[u8] = if separator == b'\t' { b"\\\"\r\nnrt" } else { b"\\\"\r\n" };
     let mut bytes = cell.bytes.iter();
-    // `any` advances to just after the next backslash.
-    while bytes.any(|byte| *byte == b'\\') {
-        if bytes.next().is_some_and(|byte| !escapes.contains(byte)) {
+    while let Some(byte) = bytes.next() {
+        let is_unknown_escape = *byte == b'\\' && bytes.next().is_some_and(|escaped| !escapes.contains(escaped));
+        if is_unknown_escape {
             // `\N` stands for NULL, but only as the whole cell.
             return cell.bytes == br"\N";
         }

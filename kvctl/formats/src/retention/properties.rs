@@ -111,6 +111,7 @@ impl RetentionModel {
         assert!(own.filter(|backup| backup.keys > 0 && backup.kind != BackupKind::WithoutQuorum).count() >= keep);
     }
 
+    /// Asserts that an empty or future-dated backup is never chosen without a concern. Choosing none is always safe.
     fn check_restore(&self) {
         let target = BackupSeries::new("prod", Some(&self.id()), b"");
         let wanted = BackupCriteria { target: Some(&target), ..BackupCriteria::default() };

@@ -47,7 +47,7 @@ impl<'a> CounterClient<'a> {
         self.send(Method::DELETE, path, Vec::new(), Bytes::new()).await.map(drop)
     }
 
-    /// Returns whether the condition was met. Without an ETag, the key must be absent.
+    /// Writes `count` if the key still has `etag`, or is absent if `etag` is `None`. Returns whether it was written.
     pub(super) async fn compare_and_set(
         &mut self,
         path: &str,

@@ -53,9 +53,7 @@ impl ParsedModule {
     fn parse(files: Vec<(String, String)>, unparsed: &mut Vec<String>) -> Self {
         let mut module = Self::default();
         for (path, text) in files {
-            let name = path.rsplit('/').next().unwrap_or_default().trim_end_matches(".json");
-            let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
-            let is_override = stem == "override" || stem.ends_with("_override");
+            let is_override = is_override_file(&path);
 
             // An override file that is JSON, or that has a syntax error, is not read and may change anything.
             if path.ends_with(".json") {
@@ -77,19 +75,26 @@ impl ParsedModule {
                     // Provider and Terraform settings are never evaluated, so overriding them does no harm.
                     let is_settings = block.has_ident("provider") || block.has_ident("terraform");
                     module.has_overrides |= !is_settings;
-                } else if block.has_ident("locals") {
-                    for attribute in block.body.into_attributes() {
-                        module.locals.insert(attribute.key.as_str().to_owned(), attribute.value);
-                    }
                 } else {
-                    let block_type = block.ident.as_str().to_owned();
-                    let key = block.labels.iter().fold(block_type, |key, label| key + "." + label.as_str());
-                    module.blocks.insert(key, (Rc::clone(&file), block));
+                    module.add_block(&file, block);
                 }
             }
         }
 
         module
+    }
+
+    /// Stores the attributes of a `locals` block by name, and any other block by its type and labels.
+    fn add_block(&mut self, file: &Rc<SourceFile>, block: Block) {
+        if block.has_ident("locals") {
+            for attribute in block.body.into_attributes() {
+                self.locals.insert(attribute.key.as_str().to_owned(), attribute.value);
+            }
+        } else {
+            let block_type = block.ident.as_str().to_owned();
+            let key = block.labels.iter().fold(block_type, |key, label| key + "." + label.as_str());
+            self.blocks.insert(key, (Rc::clone(file), block));
+        }
     }
 
     pub(super) fn block(&self, key: &str) -> Option<&Block> {
@@ -120,7 +125,14 @@ impl ParsedModule {
     }
 }
 
-/// The files that the tool reads. Terraform ignores `main.tofu`, and OpenTofu reads it instead of `main.tf`.
+fn is_override_file(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or_default().trim_end_matches(".json");
+    let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+    stem == "override" || stem.ends_with("_override")
+}
+
+/// Keeps the files, given as path and text, that the plan was made from. Terraform ignores `main.tofu`, and OpenTofu
+/// reads it instead of `main.tf`. A directory with only `.tofu` files is always read as OpenTofu would.
 fn select_files(mut files: Vec<(String, String)>, is_from_terraform: bool) -> Vec<(String, String)> {
     let shadowed: BTreeSet<String> = files.iter().filter_map(|(path, _)| shadowed_tf_name(path)).collect();
 
@@ -149,7 +161,6 @@ fn shadowed_tf_name(path: &str) -> Option<String> {
 /// hcl-edit refuses a line break beside an operator in `{ for ... }`, which Terraform allows and widely used modules
 /// have. Such a break is replaced by a space, so all offsets stay the same.
 fn parse_file(original: &str) -> Result<Body, usize> {
-    const OPERATORS: [char; 5] = ['?', ':', '&', '|', '+'];
     let mut text = original.to_owned();
     let mut error_offset = 0;
     for _ in 0..MAX_JOINED_LINES {
@@ -157,20 +168,30 @@ fn parse_file(original: &str) -> Result<Body, usize> {
             Ok(body) => return Ok(body),
             Err(error) => error_offset = text.floor_char_boundary(error.location().offset()),
         }
-        let is_inside_expression = |line_end: &usize| {
-            let line = text[..*line_end].rsplit('\n').next().unwrap_or_default();
-            let has_operator =
-                line.trim_end().ends_with(OPERATORS) || text[*line_end..].trim_start().starts_with(OPERATORS);
-            // A comment would swallow the next line.
-            has_operator && !line.contains('#') && !line.contains("//")
-        };
         let break_before_error = text[..error_offset].rfind('\n');
         let break_after_error = text[error_offset..].find('\n').map(|distance| error_offset + distance);
         let mut adjacent_breaks = break_before_error.into_iter().chain(break_after_error);
-        let Some(line_end) = adjacent_breaks.find(is_inside_expression) else { break };
+        let Some(line_end) = adjacent_breaks.find(|line_end| can_join_lines(&text, *line_end)) else { break };
         text.replace_range(line_end..=line_end, " ");
     }
     Err(original[..error_offset].matches('\n').count() + 1)
+}
+
+/// Returns the directory of each downloaded module by its key. Without a readable manifest, none counts as downloaded.
+fn downloaded_dirs(files: &dyn SourceFiles) -> BTreeMap<String, PathBuf> {
+    let manifest: Value = files.read_manifest().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    array_items(&manifest, "Modules")
+        .filter_map(|entry| Some((entry["Key"].as_str()?.to_owned(), PathBuf::from(entry["Dir"].as_str()?))))
+        .collect()
+}
+
+/// Whether the line break at offset `line_end` is beside an operator, and can be replaced by a space.
+fn can_join_lines(text: &str, line_end: usize) -> bool {
+    const OPERATORS: [char; 5] = ['?', ':', '&', '|', '+'];
+    let line = text[..line_end].rsplit('\n').next().unwrap_or_default();
+    let has_operator = line.trim_end().ends_with(OPERATORS) || text[line_end..].trim_start().starts_with(OPERATORS);
+    // A comment would swallow the next line.
+    has_operator && !line.contains('#') && !line.contains("//")
 }
 
 /// A module at one place in the tree of calls.
@@ -188,6 +209,28 @@ struct PendingModule<'a> {
     dir: Option<PathBuf>,
     remote_call: Option<SourceLocation>,
     configuration: Option<&'a Value>,
+}
+
+impl PendingModule<'_> {
+    /// Returns the modules that this one calls. `parsed` holds its own definitions.
+    fn children(&self, parsed: &ParsedModule, downloaded: &BTreeMap<String, PathBuf>) -> Vec<Self> {
+        let Self { key, dir, remote_call, .. } = self;
+        let mut children = Vec::new();
+        for (name, block) in parsed.blocks_of("module") {
+            let child_key = if key.is_empty() { name.to_owned() } else { format!("{key}.{name}") };
+            let path = block.body.get_attribute("source").and_then(|entry| entry.value.as_str()).unwrap_or_default();
+            let is_local = path.starts_with("./") || path.starts_with("../");
+            // Findings in a downloaded module point at the outermost remote call, which is in the user's files.
+            let (dir, call) = if is_local {
+                (dir.as_ref().map(|dir| dir.join(path)), None)
+            } else {
+                (downloaded.get(&child_key).cloned(), parsed.locate(&format!("module.{name}"), None))
+            };
+            let configuration = self.configuration.map(|module| &module["module_calls"][name]["module"]);
+            children.push(Self { key: child_key, dir, remote_call: remote_call.clone().or(call), configuration });
+        }
+        children
+    }
 }
 
 /// The modules of a configuration.
@@ -211,6 +254,7 @@ impl TerraformSource {
         let mut chosen = None;
         for files in candidates {
             let source = Self::load(*files, document);
+            // A plan without resources rules out no candidate.
             let is_related =
                 document.items.is_empty() || document.items.iter().any(|item| source.locate(item, None).is_some());
             if !is_related {
@@ -240,11 +284,7 @@ impl TerraformSource {
     /// Parses the root module and all modules that it calls. A module's key joins the names of the calls that lead to
     /// it, as in `network.subnets`, and is empty for the root.
     fn load(files: &dyn SourceFiles, document: &TerraformJson) -> Self {
-        let manifest: Value =
-            files.read_manifest().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-        let downloaded: BTreeMap<&str, &str> = array_items(&manifest, "Modules")
-            .filter_map(|entry| entry["Key"].as_str().zip(entry["Dir"].as_str()))
-            .collect();
+        let downloaded = downloaded_dirs(files);
 
         let mut source = Self { modules: BTreeMap::new(), notes: Vec::new(), unparsed: Vec::new() };
         let mut by_dir: BTreeMap<Option<PathBuf>, Rc<ParsedModule>> = BTreeMap::new();
@@ -254,50 +294,36 @@ impl TerraformSource {
             remote_call: None,
             configuration: document.configuration.as_ref(),
         }];
-        while let Some(PendingModule { key, dir, remote_call, configuration }) = pending.pop() {
-            let depth = key.matches('.').count();
+        while let Some(module) = pending.pop() {
+            let depth = module.key.matches('.').count();
             if source.modules.len() >= MAX_MODULE_CALLS || depth > MAX_DEPTH {
                 break;
             }
 
             // A directory is parsed once, however many calls use it.
-            let parsed = Rc::clone(by_dir.entry(dir.clone()).or_insert_with(|| {
-                let found = dir.iter().flat_map(|dir| files.read_module(dir)).collect();
+            let parsed = Rc::clone(by_dir.entry(module.dir.clone()).or_insert_with(|| {
+                let found = module.dir.iter().flat_map(|dir| files.read_module(dir)).collect();
                 Rc::new(ParsedModule::parse(select_files(found, document.is_from_terraform), &mut source.unparsed))
             }));
 
-            for (name, block) in parsed.blocks_of("module") {
-                let child = if key.is_empty() { name.to_owned() } else { format!("{key}.{name}") };
-                let path =
-                    block.body.get_attribute("source").and_then(|entry| entry.value.as_str()).unwrap_or_default();
-                let is_local = path.starts_with("./") || path.starts_with("../");
-                // Findings in a downloaded module point at the outermost remote call, which is in the user's files.
-                let (dir, call) = if is_local {
-                    (dir.as_ref().map(|dir| dir.join(path)), None)
-                } else {
-                    (downloaded.get(child.as_str()).map(PathBuf::from), parsed.locate(&format!("module.{name}"), None))
-                };
-                let configuration = configuration.map(|module| &module["module_calls"][name]["module"]);
-                pending.push(PendingModule {
-                    key: child,
-                    dir,
-                    remote_call: remote_call.clone().or(call),
-                    configuration,
-                });
-            }
-
-            let can_be_evaluated =
-                !parsed.has_overrides && configuration.is_none_or(|module| parsed.is_part_of(module));
-            if !can_be_evaluated {
-                let name = if key.is_empty() { "the root module".to_owned() } else { format!("module {key}") };
-                source.notes.push(format!(
-                    "the source of {name} differs from the plan or has overrides, so it is used only for locations"
-                ));
-            }
-            source.modules.insert(key, CalledModule { parsed, can_be_evaluated, remote_call });
+            pending.extend(module.children(&parsed, &downloaded));
+            source.add_module(module, parsed);
         }
 
         source
+    }
+
+    /// Stores a module, with a note if its source cannot be evaluated.
+    fn add_module(&mut self, module: PendingModule<'_>, parsed: Rc<ParsedModule>) {
+        let PendingModule { key, remote_call, configuration, .. } = module;
+        let can_be_evaluated = !parsed.has_overrides && configuration.is_none_or(|planned| parsed.is_part_of(planned));
+        if !can_be_evaluated {
+            let name = if key.is_empty() { "the root module".to_owned() } else { format!("module {key}") };
+            self.notes.push(format!(
+                "the source of {name} differs from the plan or has overrides, so it is used only for locations"
+            ));
+        }
+        self.modules.insert(key, CalledModule { parsed, can_be_evaluated, remote_call });
     }
 
     fn called(&self, path: &[ModuleSegment]) -> Option<&CalledModule> {

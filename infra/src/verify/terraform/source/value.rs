@@ -78,6 +78,7 @@ impl PartialValue {
         }
     }
 
+    /// Converts a JSON value. Only integers are modelled, so any other number becomes `Unknown`.
     pub(super) fn from_json(value: &Value) -> Self {
         match value {
             Value::Null => Self::Null,
@@ -161,6 +162,7 @@ impl PartialValue {
     }
 
     /// Converts the value to a type constraint. `default` evaluates the defaults of optional attributes.
+    /// Returns `None` if the value cannot be converted. An element that cannot be converted becomes `Unknown`.
     pub(super) fn convert<'e>(
         &self,
         constraint: &'e Expression,
@@ -192,17 +194,24 @@ impl PartialValue {
             ("map", Self::Map(entries)) => {
                 Self::map(entries.iter().map(|(key, entry)| (key.clone(), to_inner_type(entry))).collect())
             }
-            ("object", Self::Map(entries)) => {
-                let mut converted = BTreeMap::new();
-                for (key, constraint) in inner_type?.as_object()?.iter() {
-                    let key = literal_key(key)?;
-                    let value = entries.get(key).unwrap_or(&Self::Null).convert(constraint.expr(), default);
-                    converted.insert(key.to_owned(), value.unwrap_or(Self::Unknown));
-                }
-                Self::map(converted)
-            }
+            ("object", Self::Map(entries)) => Self::convert_object(entries, inner_type?, default)?,
             _ => return None,
         })
+    }
+
+    /// Converts `entries` to the type `object(attribute_types)`. A missing attribute counts as null.
+    fn convert_object<'e>(
+        entries: &BTreeMap<String, Self>,
+        attribute_types: &'e Expression,
+        default: &dyn Fn(&'e Expression) -> Self,
+    ) -> Option<Self> {
+        let mut converted = BTreeMap::new();
+        for (key, constraint) in attribute_types.as_object()?.iter() {
+            let key = literal_key(key)?;
+            let value = entries.get(key).unwrap_or(&Self::Null).convert(constraint.expr(), default);
+            converted.insert(key.to_owned(), value.unwrap_or(Self::Unknown));
+        }
+        Some(Self::map(converted))
     }
 }
 

@@ -35,7 +35,7 @@ impl DirectClient {
     }
 
     /// Asks the entry node for a replica of the key, and connects to it. Returns the replica's index in [`NODES`], or
-    /// `None` if the entry node names no replica.
+    /// `None` if the entry node names no replica. Fails with `WrongValue` if it names an unknown node.
     async fn locate(&mut self, key: &str) -> Result<Option<usize>, LoadFailure> {
         let path = format!("/v1/kv/{key}");
         let header = (KV_LOCATE, HeaderValue::from_static("true"));
@@ -45,7 +45,8 @@ impl DirectClient {
         let node = nodes.iter().position(|(endpoint, _)| address == endpoint.trim_start_matches("https://"));
         let node = node.ok_or(LoadFailure::WrongValue)?;
         if let std::collections::hash_map::Entry::Vacant(entry) = self.connections.entry(node) {
-            entry.insert(Connection::open(&nodes[node].1).await?);
+            let (_, target) = &nodes[node];
+            entry.insert(Connection::open(target).await?);
         }
         Ok(Some(node))
     }

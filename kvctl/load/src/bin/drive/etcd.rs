@@ -57,9 +57,10 @@ impl EtcdClient {
 
     /// Opens a gRPC stream and sends its first message. With `is_last`, that message also ends the request.
     fn start(&mut self, method: &str, message: &[u8], is_last: bool) -> Result<GrpcStream, LoadFailure> {
+        let length = u32::try_from(message.len()).map_err(to_load_failure)?.to_be_bytes();
+
         let request = Request::post(format!("https://etcd/etcdserverpb.{method}"));
         let request = request.header("content-type", "application/grpc").header("te", "trailers");
-        let length = u32::try_from(message.len()).map_err(to_load_failure)?.to_be_bytes();
         let request = request.body(()).map_err(to_load_failure)?;
         let ends_after_headers = false;
         let (response, mut stream) = self.sender.send_request(request, ends_after_headers).map_err(to_load_failure)?;
@@ -180,6 +181,7 @@ impl CoordinationClient for EtcdClient {
         ))
     }
 
+    /// Returns the new revision, or `None` if the key is not at the `expected` one.
     async fn swap(&mut self, key: &str, expected: Option<&u64>, value: Bytes) -> Result<Option<u64>, LoadFailure> {
         const TARGET_MOD_REVISION: u64 = 2;
         // The transaction puts the value if the key was last modified at the expected revision, which is 0 for an

@@ -70,6 +70,7 @@ impl CoordinationClient for Connection {
         Ok((value, extract_etag(status, headers)?))
     }
 
+    /// Returns the new ETag, or `None` if the key lacks the `expected` one. Without `expected`, the key must be absent.
     async fn swap(
         &mut self,
         key: &str,
@@ -91,6 +92,7 @@ impl CoordinationClient for Connection {
         if status.is_success() { Ok(()) } else { Err(LoadFailure::Status(status.as_u16())) }
     }
 
+    /// Puts the value with a new idempotency key.
     async fn put_once(&mut self, key: &str, value: Bytes) -> Result<(), LoadFailure> {
         // A UUID of version 7: 48 bits of time, the version and variant, and 48 random bits.
         let millis = clock::wall_micros() / 1000;

@@ -88,11 +88,7 @@ async fn main() -> Result<(), Error> {
     };
     let job: BenchmarkJob = serde_json::from_str(&job)?;
 
-    let token = job.token_file.as_ref().map(std::fs::read_to_string).transpose()?.unwrap_or_default();
-    let mut targets = LoadTarget::all(&job.endpoints, &std::fs::read(&job.ca_file)?, token.trim())?;
-    for target in &mut targets {
-        target.timeout = Duration::from_secs_f64(job.timeout);
-    }
+    let targets = build_targets(&job)?;
     // A `DirectClient` is opened with one target, but needs them all to reach the replicas of each key.
     direct::NODES.get_or_init(|| job.endpoints.iter().cloned().zip(targets.clone()).collect());
 
@@ -108,6 +104,15 @@ async fn main() -> Result<(), Error> {
     }
     println!("{measured}");
     Ok(())
+}
+
+fn build_targets(job: &BenchmarkJob) -> Result<Vec<LoadTarget>, Error> {
+    let token = job.token_file.as_ref().map(std::fs::read_to_string).transpose()?.unwrap_or_default();
+    let mut targets = LoadTarget::all(&job.endpoints, &std::fs::read(&job.ca_file)?, token.trim())?;
+    for target in &mut targets {
+        target.timeout = Duration::from_secs_f64(job.timeout);
+    }
+    Ok(targets)
 }
 
 async fn run_job(job: &BenchmarkJob, targets: &[LoadTarget]) -> Result<Value, Error> {
@@ -132,6 +137,7 @@ fn build_load_plan(job: &BenchmarkJob) -> Result<LoadPlan, Error> {
         value_size: job.size,
         keys: job.keys,
         chooser: KeyChooser::new(job.keys, if job.zipfian { Distribution::Zipfian } else { Distribution::Uniform }),
+        // Each value size has its own keys, because a get checks the size of the value.
         prefix: format!("{}/", job.size),
         duration: Duration::from_secs_f64(job.seconds),
         warmup: Duration::from_secs_f64(job.warmup),

@@ -52,7 +52,7 @@ struct TaskWorker<'a, C: CoordinationClient> {
     value: Bytes,
     version: Option<C::Version>,
     watch: Option<C::Watch>,
-    done: u64,
+    tasks_begun: u64,
 }
 
 /// Returns the latencies in nanoseconds of the tasks that ended between the warm-up and the end.
@@ -62,32 +62,32 @@ pub(crate) async fn run<C: CoordinationClient>(
     plan: &LoadPlan,
 ) -> Result<Vec<u64>, LoadFailure> {
     let mut observer = C::open(&targets[0]).await?;
-    let counter = format!("tasks/{:x}", plan.seed);
-    observer.put(&counter, "0".into()).await?;
+    let counter_key = format!("tasks/{:x}", plan.seed);
+    observer.put(&counter_key, "0".into()).await?;
 
     let begin = clock::monotonic_now() + plan.warmup;
     let end = begin + plan.duration;
-    let counter = &counter;
+    let counter_key = &counter_key;
     let workers = (0..plan.connections).map(|number| async move {
-        let own_key = format!("{counter}/{number:03}");
+        let own_key = format!("{counter_key}/{number:03}");
         let mut worker = TaskWorker::<C>::open(task, targets, plan, own_key, number).await?;
         let mut latencies = Vec::new();
         let mut now = clock::monotonic_now();
         while now < end {
             let task_start = now;
-            worker.perform(task, counter).await?;
+            worker.perform(task, counter_key).await?;
             now = clock::monotonic_now();
             if (begin..end).contains(&now) {
                 latencies.push(u64::try_from((now - task_start).as_nanos()).unwrap_or(u64::MAX));
             }
         }
-        Ok((worker.done, latencies))
+        Ok((worker.tasks_begun, latencies))
     });
 
-    let (done, latencies): (Vec<u64>, Vec<Vec<u64>>) = try_join_all(workers).await?.into_iter().unzip();
+    let (tasks_begun, latencies): (Vec<u64>, Vec<Vec<u64>>) = try_join_all(workers).await?.into_iter().unzip();
     if matches!(task, BenchmarkTask::SwapCounter | BenchmarkTask::Counter) {
-        let (total, _) = observer.read(counter).await?;
-        check(parse_counter(&total)? == done.iter().sum::<u64>())?;
+        let (total, _) = observer.read(counter_key).await?;
+        check(parse_counter(&total)? == tasks_begun.iter().sum::<u64>())?;
     }
     Ok(latencies.concat())
 }
@@ -97,6 +97,7 @@ fn check(holds: bool) -> Result<(), LoadFailure> {
 }
 
 impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
+    /// Connects worker `number`. The workers are assigned to the nodes in turn.
     async fn open(
         task: BenchmarkTask,
         targets: &[LoadTarget],
@@ -111,11 +112,12 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
             if task == BenchmarkTask::Watch { Some(C::open(next_node).await?.watch(&own_key).await?) } else { None };
         let value = random_values(plan.value_size, &mut rand::rng()).swap_remove(0);
         let client = C::open(own_node).await?;
-        Ok(Self { plan, client, own_key, value, version: None, watch, done: 0 })
+        Ok(Self { plan, client, own_key, value, version: None, watch, tasks_begun: 0 })
     }
 
-    async fn perform(&mut self, task: BenchmarkTask, counter: &str) -> Result<(), LoadFailure> {
-        self.done += 1;
+    /// Performs `task` once, and checks its result. All workers share the counter at `counter_key`.
+    async fn perform(&mut self, task: BenchmarkTask, counter_key: &str) -> Result<(), LoadFailure> {
+        self.tasks_begun += 1;
         let value = self.value.clone();
         match task {
             BenchmarkTask::ListValues => self.list(ListTask { varying_digits: 1, with_values: true }).await,
@@ -134,15 +136,15 @@ impl<'a, C: CoordinationClient> TaskWorker<'a, C> {
                 check(self.version.is_some())
             }
             BenchmarkTask::Create => {
-                let new_key = format!("{}/{}", self.own_key, self.done);
+                let new_key = format!("{}/{}", self.own_key, self.tasks_begun);
                 let created_version = self.client.swap(&new_key, None, value).await?;
                 check(created_version.is_some())
             }
-            BenchmarkTask::SwapCounter => self.client.increment_by_swap(counter).await,
-            BenchmarkTask::Counter => self.client.increment(counter).await,
+            BenchmarkTask::SwapCounter => self.client.increment_by_swap(counter_key).await,
+            BenchmarkTask::Counter => self.client.increment(counter_key).await,
             BenchmarkTask::Watch => {
                 // Each put needs a distinct value, so that the watcher cannot mistake an earlier one for it.
-                let serial = self.done.to_be_bytes();
+                let serial = self.tasks_begun.to_be_bytes();
                 let padding = &value[serial.len()..];
                 let value = Bytes::from([padding, &serial].concat());
                 let watch = self.watch.as_mut().ok_or(LoadFailure::Broken)?;

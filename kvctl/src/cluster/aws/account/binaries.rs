@@ -169,16 +169,19 @@ impl BinarySelector<'_> {
     /// Returns `None` if the cluster takes no backups.
     pub(crate) async fn select_kvctl(&self, kvnode: &Path) -> Result<Option<HashedBinary>, CommandError> {
         let Self { session, target, .. } = self;
-        let local = target.network.has_backups().then(|| find_kvctl(session, target, kvnode));
-        let is_needed_but_missing = matches!(local, Some(Err(_)));
         let deployed_digest = recorded_kvctl_digest(target)?;
-        if is_needed_but_missing
+        if !target.network.has_backups() {
+            return Ok(None);
+        }
+
+        let local = find_kvctl(session, target, kvnode);
+        if local.is_err()
             && let Some(digest) = deployed_digest
             && let Some(path) = self.download(Program::Kvctl, &digest).await?
         {
             return Ok(Some((path, digest)));
         }
-        local.transpose()
+        local.map(Some)
     }
 
     /// Returns the Prometheus that the specification names, or the cluster's if this machine lacks that file.
@@ -289,21 +292,17 @@ fn find_cross_binary<'a>(network: &Network, directories: impl Iterator<Item = &'
     directories.map(|directory| directory.join(format!("kvnode-{architecture}"))).find(|path| path.is_file())
 }
 
-/// Finds a kvctl that the instances can run, and returns its path and digest. The search begins with the running kvctl
-/// and its directory, which hold the same release.
+/// Finds a kvctl that the instances can run, and returns its path and digest.
 fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<HashedBinary, CommandError> {
     let network = &target.network;
     let name = if network.has_arm_processors() { "kvctl-aarch64" } else { "kvctl-x86_64" };
-    let this_kvctl = std::env::current_exe().unwrap_or_default();
-    let beside_kvnode = [name, Program::Kvctl.file_name()].map(|name| kvnode.with_file_name(name));
-    let in_path = session.settings.search_path.iter().map(|directory| directory.join(name));
-    let candidates = [this_kvctl.with_file_name(name), this_kvctl].into_iter().chain(beside_kvnode).chain(in_path);
+    let candidates = kvctl_candidates(session, name, kvnode);
 
     let instances = format!("instances {}", network.draft().instance_type);
     let mut error_lines = vec![format!("`backups: daily` needs a kvctl for Linux that runs on {instances}")];
     // A copy that was downloaded from the cluster is skipped, because the nodes may have a newer kvctl by now.
     let downloaded = Program::Kvctl.download_path(target);
-    for path in candidates.filter(|path| path.is_file() && *path != downloaded) {
+    for path in candidates.into_iter().filter(|path| path.is_file() && *path != downloaded) {
         match binary_check::check(&path, [(instances.clone(), &instance_platform(network))]) {
             Ok(()) => return Ok((path.clone(), material::hash_file(&path)?)),
             Err(error) => error_lines.push(error.to_string()),
@@ -314,6 +313,15 @@ fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<Ha
         .hint(format!("nothing was changed; put {name} from a release or from `make dist` next to kvctl or in PATH")))
 }
 
+/// Returns the paths at which to look for kvctl, whose build for the instances is called `name`. The running kvctl and
+/// its directory come first, because they hold the same release.
+fn kvctl_candidates(session: &Session, name: &str, kvnode: &Path) -> Vec<PathBuf> {
+    let this_kvctl = std::env::current_exe().unwrap_or_default();
+    let beside_kvnode = [name, Program::Kvctl.file_name()].map(|name| kvnode.with_file_name(name));
+    let in_path = session.settings.search_path.iter().map(|directory| directory.join(name));
+    [this_kvctl.with_file_name(name), this_kvctl].into_iter().chain(beside_kvnode).chain(in_path).collect()
+}
+
 /// Returns the architecture and glibc version of the network's instances.
 fn instance_platform(network: &Network) -> binary_check::MachinePlatform {
     let processor = if network.has_arm_processors() { Architecture::Aarch64 } else { Architecture::X86_64 };
@@ -321,7 +329,7 @@ fn instance_platform(network: &Network) -> binary_check::MachinePlatform {
     binary_check::MachinePlatform { processor: Some(processor), glibc }
 }
 
-/// Records a finished roll of the nodes `rolled`.
+/// Records that the nodes `rolled` have the binary and settings of `change`. Once all do, new instances get them too.
 pub(crate) fn record_roll(
     session: &Session,
     target: &AwsTarget,
@@ -354,6 +362,7 @@ pub(crate) fn record_roll(
     save_json(&target.dir, DAEMON_FILE, &record)
 }
 
+/// Saves the content of a rolled settings `file` for new instances, without its comments and blank lines.
 fn record_settings(session: &Session, target: &AwsTarget, file: &[u8]) -> Result<(), CommandError> {
     // An empty file leaves the nodes' settings as they are.
     if file.is_empty() {

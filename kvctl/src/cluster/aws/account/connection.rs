@@ -92,7 +92,7 @@ impl AwsConnection {
 }
 
 impl AwsTarget {
-    /// Like [`AwsTarget::connect`], for a caller that does not use the desired resources.
+    /// Connects to AWS and checks the credentials' account. The connection has no binaries or desired resources yet.
     pub(crate) async fn connect_to_account(&self, session: &Session) -> Result<AwsConnection, CommandError> {
         let clients = AwsClients::connect(&client_options(session, &self.network)).await.map_err(|error| {
             CommandError::failed(error.to_string()).because_of_source(&error).hint("nothing was changed")
@@ -102,7 +102,7 @@ impl AwsTarget {
             .await
             .map_err(|failure| failure::from_call(&failure, &self.network, CommandStage::Untouched))?;
         self.refuse_other_account(&caller)?;
-        session.ui.caller.set_aws_location(self.location(&caller, AwsEngine::default()));
+        session.ui.caller.set_aws_location(self.location(&caller, AwsEngine::Sdk));
 
         // This connection uploads no kvnode, so the binary's path and digest are empty.
         let material = ClusterDirMaterial::new(self.dir.clone(), PathBuf::new(), String::new());
@@ -208,13 +208,7 @@ impl AwsTarget {
         let location = self.location(caller, engine);
         state_dir::save_location(&self.state_entry, &location)?;
 
-        // Save every derived address, so that adding zones later changes none of them.
-        let settled = Network::parse_with(self.network.settled_draft(), self.network.existing().clone())
-            .unwrap_or_else(|_| self.network.clone());
-        let text = spec::render(&Specification::Aws(Box::new(settled)));
-        let path = saved_spec_file(&self.dir);
-        write_private(&path, text.as_bytes())
-            .map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
+        self.save_specification()?;
 
         let context = ClusterContext {
             provider: "aws".to_owned(),
@@ -225,6 +219,17 @@ impl AwsTarget {
             aws: Some(location),
         };
         save_context::save(session, &self.state_entry.label, context)
+    }
+
+    /// Saves the specification with its derived CIDR blocks written out, so that adding zones later moves no subnet.
+    /// If that form is not valid, the specification is saved as given.
+    fn save_specification(&self) -> Result<(), CommandError> {
+        let settled = Network::parse_with(self.network.settled_draft(), self.network.existing().clone())
+            .unwrap_or_else(|_| self.network.clone());
+        let text = spec::render(&Specification::Aws(Box::new(settled)));
+        let path = saved_spec_file(&self.dir);
+        write_private(&path, text.as_bytes())
+            .map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))
     }
 
     /// Returns the context's `ca_file`. It always includes the cluster's CA, because tunnels lead to the nodes.

@@ -170,9 +170,10 @@ pub(crate) fn from_outcome(outcome: &ApplyOutcome, command: &str, network: &Netw
     let not_started = outcome.not_started.len();
     let progress = format!("{} steps are complete and are kept; {not_started} were not started", outcome.done.len());
     let Some(first_failure) = outcome.failed.first() else {
+        let is_past_deadline = outcome.late;
         let (exit, message) = if outcome.interrupted {
             (Exit::Interrupted, "interrupted; the steps in progress were finished")
-        } else if outcome.late && !outcome.is_complete() {
+        } else if is_past_deadline && !outcome.is_complete() {
             (Exit::TimedOut, "timed out; the steps in progress were finished, and the others were not started")
         } else {
             return None;
@@ -180,15 +181,21 @@ pub(crate) fn from_outcome(outcome: &ApplyOutcome, command: &str, network: &Netw
         return Some(CommandError::new(exit, message).hint(progress).hint(format!("to continue: {command}")));
     };
 
+    let message = list_failures(outcome);
+    let error = match &first_failure.reason {
+        StepFailureReason::Credentials { .. } => credentials_error(&message, network),
+        _ => CommandError::new(outcome_exit_code(outcome), message),
+    };
+    Some(error.hint(first_failure.reason.next(command)).hint(progress))
+}
+
+/// Describes the first failed steps, one on each line, and counts the rest.
+fn list_failures(outcome: &ApplyOutcome) -> String {
     let mut lines: Vec<String> = outcome.failed.iter().take(MAX_LISTED_FAILURES).map(failure_line).collect();
     if outcome.failed.len() > MAX_LISTED_FAILURES {
         lines.push(format!("and {} more", outcome.failed.len() - MAX_LISTED_FAILURES));
     }
-    let error = match &first_failure.reason {
-        StepFailureReason::Credentials { .. } => credentials_error(&lines.join("\n"), network),
-        _ => CommandError::new(outcome_exit_code(outcome), lines.join("\n")),
-    };
-    Some(error.hint(first_failure.reason.next(command)).hint(progress))
+    lines.join("\n")
 }
 
 fn failure_line(failure: &StepFailure) -> String {

@@ -36,11 +36,16 @@ impl PlacementPurpose {
     }
 }
 
-async fn fetch_vpc_layout(connected: &AwsConnection, network: &Network, id: &str) -> Result<VpcLayout, CommandError> {
-    let read = Box::pin(vpc_layout(&connected.cloud, id, network.cluster(), &connected.desired)).await;
-    read.map_err(|failure| failure::from_call(&failure, network, CommandStage::Untouched))?.ok_or_else(|| {
+async fn fetch_vpc_layout(
+    connected: &AwsConnection,
+    network: &Network,
+    vpc_id: &str,
+) -> Result<VpcLayout, CommandError> {
+    let read = Box::pin(vpc_layout(&connected.cloud, vpc_id, network.cluster(), &connected.desired)).await;
+    let layout = read.map_err(|failure| failure::from_call(&failure, network, CommandStage::Untouched))?;
+    layout.ok_or_else(|| {
         let message = format!(
-            "{id} does not exist in {}, is not shared with this account, or is this cluster's own VPC",
+            "{vpc_id} does not exist in {}, is not shared with this account, or is this cluster's own VPC",
             network.region()
         );
         CommandError::new(Exit::Refused, message).hint("nothing was changed; check the VPC ID and the region")
@@ -73,13 +78,13 @@ pub(crate) async fn place_in_vpc(
         refuse_other_vpc(&target)?;
     }
     // A cluster that gets a VPC of its own has nothing to look up.
-    let Some(id) = requested.vpc_id() else { return Ok(target) };
+    let Some(vpc_id) = requested.vpc_id() else { return Ok(target) };
     if purpose == PlacementPurpose::Inspect && requested.is_placed() {
         return Ok(target);
     }
 
     let connected = target.connect_without_binary(session).await?;
-    let mut vpc = fetch_vpc_layout(&connected, requested, id).await?;
+    let mut vpc = fetch_vpc_layout(&connected, requested, vpc_id).await?;
     if purpose == PlacementPurpose::Inspect {
         // An inspection launches nothing, so a taken address or a full subnet must not fail the placement.
         vpc.taken.clear();
@@ -101,18 +106,10 @@ pub(crate) async fn place_in_vpc(
             ));
         }
         PlacementPurpose::Plan if vpc.is_shared => session.ui.note(format!(
-            "{id} is shared, so the addresses of new nodes are provisional until `up` asks EC2 for free ones"
+            "{vpc_id} is shared, so the addresses of new nodes are provisional until `up` asks EC2 for free ones"
         )),
         PlacementPurpose::Apply if vpc.is_shared => {
-            // The interfaces of other accounts are invisible in a shared VPC, so only EC2 can pick a free address.
-            let question = format!("To find free addresses, this creates and deletes network interfaces in {id}");
-            session.ui.confirm(&question, target.name.as_str())?;
-            let group_name = requested.name("sg-address-probe");
-            let tags = requested.draft().tags.clone();
-            let probe =
-                probe_addresses(connected.cloud.clients(), requested.cluster(), id, &group_name, tags, &subnets);
-            let free = Box::pin(probe).await;
-            let free = free.map_err(|failure| failure::from_call(&failure, requested, failure::DURING_UP))?;
+            let free = find_free_addresses(session, &target, &connected, vpc_id, &subnets).await?;
 
             // The second placement gives the nodes the addresses that EC2 has picked.
             vpc.nodes.extend(names.into_iter().zip(free));
@@ -122,6 +119,25 @@ pub(crate) async fn place_in_vpc(
     }
 
     Ok(AwsTarget { network, ..target })
+}
+
+/// Asks EC2 for a free address in each of `subnets`, once the operator has confirmed. The interfaces of other accounts
+/// are invisible in a shared VPC, so kvctl cannot pick one itself.
+async fn find_free_addresses(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    vpc_id: &str,
+    subnets: &[&str],
+) -> Result<Vec<std::net::Ipv4Addr>, CommandError> {
+    let requested = &target.network;
+    let question = format!("To find free addresses, this creates and deletes network interfaces in {vpc_id}");
+    session.ui.confirm(&question, target.name.as_str())?;
+    let group_name = requested.name("sg-address-probe");
+    let tags = requested.draft().tags.clone();
+    let probe = probe_addresses(connected.cloud.clients(), requested.cluster(), vpc_id, &group_name, tags, subnets);
+    let free = Box::pin(probe).await;
+    free.map_err(|failure| failure::from_call(&failure, requested, failure::DURING_UP))
 }
 
 /// Returns the names and subnet ids of the nodes whose address in `placed` is only a proposal: no node has it yet, and
@@ -143,19 +159,20 @@ fn nodes_without_fixed_address<'a>(
     new_nodes.unzip()
 }
 
-/// Suggests an initial specification in an existing VPC, for `cluster init`.
+/// Suggests an initial specification in an existing VPC, for `cluster init`. Unless `zones_are_fixed` because the user
+/// named them, zones without a private subnet are replaced by others.
 ///
 /// # Errors
 /// The VPC does not exist or lacks private subnets, or AWS does not respond.
 pub(crate) async fn suggest_network(
     session: &Session,
     network: &Network,
-    id: &str,
+    vpc_id: &str,
     zones_are_fixed: bool,
 ) -> Result<Network, CommandError> {
     let connected = AwsTarget::unrecorded(session, network)?.connect_without_binary(session).await?;
     let draft = NetworkSpec { account: Some(connected.caller.account.clone()), ..network.draft().clone() };
-    fetch_vpc_layout(&connected, network, id)
+    fetch_vpc_layout(&connected, network, vpc_id)
         .await?
         .suggest(draft, zones_are_fixed)
         .map_err(|problems| invalid_spec_error(&problems))

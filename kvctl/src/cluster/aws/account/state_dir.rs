@@ -5,7 +5,7 @@
 
 use std::error::Error;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use certificates::write_private;
 use serde::Serialize;
@@ -53,23 +53,28 @@ pub(crate) fn copy_legacy_secrets(home: &AwsClusterDir) -> Result<(), CommandErr
 
     ClusterDir::ensure_dir(home.dir.root())?;
     ClusterDir::ensure_dir(&certificate_dir)?;
-    let keyring_and_tokens = [
-        (legacy.keyring_file(), home.dir.keyring_file()),
-        (legacy.tokens_file(), home.dir.tokens_file()),
-        (legacy.admin_token_file(), home.dir.admin_token_file()),
-    ];
-    let readable_files = fs::read_dir(legacy.certificate_dir()).into_iter().flatten().filter_map(Result::ok);
-    let mut certificates: Vec<_> =
-        readable_files.map(|file| (file.path(), certificate_dir.join(file.file_name()))).collect();
-    // The CA key comes last, because it marks the copy as complete.
-    certificates.sort_by_key(|(_, to)| to.ends_with(CA_KEY_FILE));
-    for (from, to) in keyring_and_tokens.into_iter().chain(certificates) {
+    for (from, to) in secrets_to_copy(legacy, &home.dir) {
         // Skip a missing file; a later check reports it by name.
         if let Ok(bytes) = fs::read(&from) {
             write(&to, &bytes)?;
         }
     }
     Ok(())
+}
+
+/// Returns the source and destination of each secret, in the order of copying. Files that cannot be listed are omitted.
+fn secrets_to_copy(legacy: &ClusterDir, own: &ClusterDir) -> Vec<(PathBuf, PathBuf)> {
+    let keyring_and_tokens = [
+        (legacy.keyring_file(), own.keyring_file()),
+        (legacy.tokens_file(), own.tokens_file()),
+        (legacy.admin_token_file(), own.admin_token_file()),
+    ];
+    let readable_files = fs::read_dir(legacy.certificate_dir()).into_iter().flatten().filter_map(Result::ok);
+    let mut certificates: Vec<_> =
+        readable_files.map(|file| (file.path(), own.certificate_dir().join(file.file_name()))).collect();
+    // The CA key comes last, because it marks the copy as complete.
+    certificates.sort_by_key(|(_, to)| to.ends_with(CA_KEY_FILE));
+    keyring_and_tokens.into_iter().chain(certificates).collect()
 }
 
 /// Reads a small file of the cluster's directory. Returns `None` if it is missing or corrupt.

@@ -75,8 +75,9 @@ impl<'a> NodeChange<'a> {
         observed: &ObservedCluster,
         request: &ReplacementRequest,
     ) -> Result<Self, CommandError> {
-        let SavedTransition { mut origin, existing } = load_transition(target)?;
-        let existing = target.network.existing().clone().with_leaving(&existing);
+        // `origin` is the state before the change. `existing` holds the subnets and addresses in a given VPC.
+        let SavedTransition { mut origin, existing: existing_before } = load_transition(target)?;
+        let existing = target.network.existing().clone().with_leaving(&existing_before);
         let maintenance =
             &Box::pin(MaintenanceReport::read(connected.cloud.clients(), &target.network, observed)).await;
 
@@ -86,19 +87,9 @@ impl<'a> NodeChange<'a> {
         let planner = RepairPlanner { session, target, connected, observed, maintenance, request };
         let discarded = Box::pin(planner.plan(&mut origin)).await?;
 
-        // A discarded instance is terminated before the other stages run, so its node counts as absent and as due for a
-        // new instance.
         let mut transition = NodeTransition::between(&origin, &target.network, observed);
-        for nodes in [&mut transition.absent, &mut transition.outdated] {
-            nodes.retain(|node| !discarded.instances.contains(node));
-            nodes.extend_from_slice(&discarded.instances);
-        }
-
-        // A maintenance notice needs no attention if the change removes its instance anyway.
-        let replaced_or_leaving = [&transition.outdated[..], &transition.leaving].concat();
-        for notice in maintenance.notices.iter().filter(|notice| !notice.concerns(&replaced_or_leaving)) {
-            session.ui.note(notice.to_string());
-        }
+        mark_discarded(&mut transition, &discarded.instances);
+        show_maintenance_notices(session, maintenance, &transition);
 
         let mut preview = NodeChangePreview::new(&origin, &existing, &transition, target, connected);
         preview.abandon =
@@ -198,13 +189,17 @@ impl<'a> NodeChange<'a> {
             return Ok(());
         }
 
-        let only_rolls =
-            !self.changes_ring() && !self.preview.replace.is_empty() && self.preview.discard.instances.is_empty();
-        if self.is_staged() && only_rolls && !self.any_node_responds().await? {
+        // A roll needs responding nodes. For a ring change, `detect` has already queried them.
+        if self.is_staged() && self.only_rolls() && !self.any_node_responds().await? {
             self.preview.obstacle = Some("no node answers through AWS Systems Manager".to_owned());
         }
 
         self.refuse_unsafe_plan(plan)
+    }
+
+    /// Whether the change replaces instances one at a time, without a ring change or a repair.
+    const fn only_rolls(&self) -> bool {
+        !self.changes_ring() && !self.preview.replace.is_empty() && self.preview.discard.instances.is_empty()
     }
 
     /// Fails if `plan` would cause an outage, or if an obstacle prevents stages that the change needs.
@@ -219,8 +214,11 @@ impl<'a> NodeChange<'a> {
         } else {
             return Ok(());
         };
-        let Some(why) = &self.preview.obstacle else { return Err(refusal) };
-        Err(refusal.hint(format!("it cannot be done in stages: {why}")))
+
+        match &self.preview.obstacle {
+            Some(why) => Err(refusal.hint(format!("it cannot be done in stages: {why}"))),
+            None => Err(refusal),
+        }
     }
 
     /// Fails if volumes are to be replaced while an obstacle prevents stages, or if discarding instances risks an
@@ -263,6 +261,23 @@ impl<'a> NodeChange<'a> {
     pub(super) fn end(&self) -> Result<(), CommandError> {
         replace::discard_journal(&self.target.dir)?;
         Ok(crate::provider::embedded::remove(&transition_file(self.target))?)
+    }
+}
+
+/// Marks the `discarded` nodes as absent and as due for a new instance, because their instances are terminated before
+/// the other stages run.
+fn mark_discarded(transition: &mut NodeTransition, discarded: &[NodeName]) {
+    for nodes in [&mut transition.absent, &mut transition.outdated] {
+        nodes.retain(|node| !discarded.contains(node));
+        nodes.extend_from_slice(discarded);
+    }
+}
+
+/// Prints the maintenance notices, except for instances that the change removes anyway.
+fn show_maintenance_notices(session: &Session, maintenance: &MaintenanceReport, transition: &NodeTransition) {
+    let replaced_or_leaving = [&transition.outdated[..], &transition.leaving].concat();
+    for notice in maintenance.notices.iter().filter(|notice| !notice.concerns(&replaced_or_leaving)) {
+        session.ui.note(notice.to_string());
     }
 }
 
