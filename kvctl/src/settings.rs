@@ -262,19 +262,7 @@ impl Settings {
     pub fn resolve(global: &GlobalArgs, environment: &Environment) -> Result<Self, CommandError> {
         let [stdin_is_terminal, stdout_is_terminal, stderr_is_terminal] = environment.terminals;
         let overrides = ConnectionOverrides::resolve(global, &environment.reach)?;
-
-        // A cron job or a container may have no home, and needs no state if it names everything about its cluster.
-        let needs_no_state =
-            !overrides.endpoints.is_empty() && overrides.ca_file.is_some() && overrides.token_file.is_some();
-        let named_dir = global.state_dir.as_ref().or(environment.state_dir.as_ref());
-        let state_dir = match named_dir.cloned().or_else(|| default_state_dir(environment)) {
-            Some(dir) => dir,
-            None if needs_no_state => PathBuf::from(PLACEHOLDER_STATE_DIR),
-            None => {
-                return Err(CommandError::usage("cannot find a home directory for kvctl's state")
-                    .hint("use --state-dir DIR, or set KVCTL_STATE_DIR"));
-            }
-        };
+        let state_dir = resolve_state_dir(global, environment, &overrides)?;
 
         let color = match global.color {
             Color::Always => true,
@@ -286,8 +274,7 @@ impl Settings {
         let flags_for_suggested_commands =
             state_dir_flag.into_iter().chain(endpoint::connection_flags(global)).collect();
         Ok(Self {
-            // The path must be absolute, because daemons outlive this process and its working directory.
-            state_dir: std::path::absolute(&state_dir).unwrap_or(state_dir),
+            state_dir,
             repeated: flags_for_suggested_commands,
             context: global.context.clone().or_else(|| environment.context.clone()),
             shell_context: environment.context.clone(),
@@ -311,36 +298,33 @@ impl Settings {
     }
 }
 
-fn aws_settings(environment: &Environment) -> Result<AwsSettings, CommandError> {
-    let invalid_with_example = |name: &str, value: &str, example: &str| {
-        CommandError::usage(format!("{name}={value} is not valid")).hint(format!("for example {name}={example}"))
-    };
-
-    let parse_speedup = |text: &str| {
-        let speedup = text.parse().ok().filter(|speedup: &f64| (1.0..=1000.0).contains(speedup));
-        speedup.ok_or_else(|| invalid_with_example("KVCTL_AWS_HASTE", text, "1"))
-    };
-    let speedup = environment.aws_haste.as_deref().map_or(Ok(NO_SPEEDUP), parse_speedup)?;
-
-    let parse_version = |text: &str| {
-        let is_version = text.split('.').count() == 3 && text.split('.').all(|number| number.parse::<u16>().is_ok());
-        if is_version {
-            Ok(text.to_owned())
-        } else {
-            Err(invalid_with_example("KVCTL_TERRAFORM_AWS_PROVIDER", text, "6.46.0"))
+/// Returns the state directory from the flag, the environment or the default location, in that order.
+fn resolve_state_dir(
+    global: &GlobalArgs,
+    environment: &Environment,
+    overrides: &ConnectionOverrides,
+) -> Result<PathBuf, CommandError> {
+    // A cron job or a container may have no home, and needs no state if it names everything about its cluster.
+    let needs_no_state =
+        !overrides.endpoints.is_empty() && overrides.ca_file.is_some() && overrides.token_file.is_some();
+    let named_dir = global.state_dir.as_ref().or(environment.state_dir.as_ref());
+    let state_dir = match named_dir.cloned().or_else(|| default_state_dir(environment)) {
+        Some(dir) => dir,
+        None if needs_no_state => PathBuf::from(PLACEHOLDER_STATE_DIR),
+        None => {
+            return Err(CommandError::usage("cannot find a home directory for kvctl's state")
+                .hint("use --state-dir DIR, or set KVCTL_STATE_DIR"));
         }
     };
-    let terraform_provider = environment.terraform_provider.as_deref().map(parse_version).transpose()?;
 
-    let parse_rate = |text: &str| {
-        let rate = text.parse().ok().filter(|rate: &f64| rate.is_finite() && *rate > 0.0);
-        rate.ok_or_else(|| invalid_with_example("KVCTL_AWS_RATE", text, "20"))
-    };
+    // The path must be absolute, because daemons outlive this process and its working directory.
+    Ok(std::path::absolute(&state_dir).unwrap_or(state_dir))
+}
+
+fn aws_settings(environment: &Environment) -> Result<AwsSettings, CommandError> {
+    let speedup = environment.aws_haste.as_deref().map_or(Ok(NO_SPEEDUP), parse_speedup)?;
+    let terraform_provider = environment.terraform_provider.as_deref().map(parse_provider_version).transpose()?;
     let rate = environment.aws_rate.as_deref().map(parse_rate).transpose()?;
-
-    let parse_timeout = |text: &str| {
-        units::parse_duration_arg(text).map_err(|_| invalid_with_example("KVCTL_AWS_CALL_TIMEOUT", text, "30s"))
-    };
     let call_timeout = environment.aws_call_timeout.as_deref().map(parse_timeout).transpose()?;
 
     Ok(AwsSettings {
@@ -353,6 +337,33 @@ fn aws_settings(environment: &Environment) -> Result<AwsSettings, CommandError> 
         rate,
         call_timeout,
     })
+}
+
+fn parse_speedup(text: &str) -> Result<f64, CommandError> {
+    let speedup = text.parse().ok().filter(|speedup: &f64| (1.0..=1000.0).contains(speedup));
+    speedup.ok_or_else(|| invalid_with_example("KVCTL_AWS_HASTE", text, "1"))
+}
+
+fn parse_provider_version(text: &str) -> Result<String, CommandError> {
+    let is_version = text.split('.').count() == 3 && text.split('.').all(|number| number.parse::<u16>().is_ok());
+    if is_version {
+        Ok(text.to_owned())
+    } else {
+        Err(invalid_with_example("KVCTL_TERRAFORM_AWS_PROVIDER", text, "6.46.0"))
+    }
+}
+
+fn parse_rate(text: &str) -> Result<f64, CommandError> {
+    let rate = text.parse().ok().filter(|rate: &f64| rate.is_finite() && *rate > 0.0);
+    rate.ok_or_else(|| invalid_with_example("KVCTL_AWS_RATE", text, "20"))
+}
+
+fn parse_timeout(text: &str) -> Result<Duration, CommandError> {
+    units::parse_duration_arg(text).map_err(|_| invalid_with_example("KVCTL_AWS_CALL_TIMEOUT", text, "30s"))
+}
+
+fn invalid_with_example(name: &str, value: &str, example: &str) -> CommandError {
+    CommandError::usage(format!("{name}={value} is not valid")).hint(format!("for example {name}={example}"))
 }
 
 /// The XDG base directory rule: relative values are ignored.

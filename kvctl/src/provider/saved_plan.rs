@@ -26,6 +26,7 @@ pub(crate) enum ShowPlanError {
 }
 
 /// Returns the plan's JSON, of at most `limit` bytes. `dir` is the initialized directory of its configuration.
+/// `named` is the binary that the user chose, if any.
 pub(crate) async fn show_json(
     named: Option<&Path>,
     search_path: &[PathBuf],
@@ -33,14 +34,7 @@ pub(crate) async fn show_json(
     plan: &Path,
     limit: u64,
 ) -> Result<Vec<u8>, ShowPlanError> {
-    // Each tool refuses the other's plans. The lock file shows which of them initialized the directory.
-    let lock = text_file::read(&dir.join(".terraform.lock.hcl"), MAX_LOCK_FILE_BYTES).unwrap_or_default();
-    let names = if lock.contains("registry.opentofu.org") { ["tofu", "terraform"] } else { ["terraform", "tofu"] };
-    let mut programs: Vec<PathBuf> =
-        names.iter().filter_map(|name| external_tool::locate(name, named, search_path).ok()).collect();
-    // If a binary was named, both names resolve to it.
-    programs.dedup();
-
+    let programs = candidate_programs(named, search_path, dir);
     let mut reasons = Vec::new();
     for program in &programs {
         match show_with(program, dir, plan, limit).await {
@@ -59,6 +53,19 @@ pub(crate) async fn show_json(
     })
 }
 
+/// Returns the binaries to try in order: the one that the user `named`, or else those in `search_path`.
+fn candidate_programs(named: Option<&Path>, search_path: &[PathBuf], dir: &Path) -> Vec<PathBuf> {
+    // Each tool refuses the other's plans. The lock file shows which of them initialized the directory.
+    let lock = text_file::read(&dir.join(".terraform.lock.hcl"), MAX_LOCK_FILE_BYTES).unwrap_or_default();
+    let names = if lock.contains("registry.opentofu.org") { ["tofu", "terraform"] } else { ["terraform", "tofu"] };
+    let mut programs: Vec<PathBuf> =
+        names.iter().filter_map(|name| external_tool::locate(name, named, search_path).ok()).collect();
+    // If a binary was named, both names resolve to it.
+    programs.dedup();
+    programs
+}
+
+/// Runs `program show -json` on the plan in `dir`, and returns its output of at most `limit` bytes.
 async fn show_with(program: &Path, dir: &Path, plan: &Path, limit: u64) -> Result<Vec<u8>, ShowPlanError> {
     // These variables would add arguments to the command, or log lines to its errors.
     let removed_variables = ["TF_CLI_ARGS", "TF_CLI_ARGS_show", "TF_LOG"];

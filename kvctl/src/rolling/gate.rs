@@ -73,20 +73,24 @@ pub(super) enum DrainBlocker {
     Requests(u64),
 }
 
-/// Returns the reason why a batch cannot be stopped yet, if any. Skips nodes that have already restarted, since they
-/// may be back in service.
+/// Returns the reason why a batch cannot be stopped yet, if any. Skips nodes that do not respond, and those that have
+/// already restarted, since they may be back in service.
 pub(super) fn drain_blocker(batch: &RestartBatch, observation: &ClusterObservation) -> Option<DrainBlocker> {
-    let not_restarted =
-        batch.nodes.iter().filter(|batch_node| !batch.restarted(batch_node, observation.report(&batch_node.node)));
-    let reports = not_restarted.filter_map(|batch_node| observation.report(&batch_node.node));
-    let blocker_of = |report: &RollNodeReport| match (&report.balancer, report.in_flight) {
+    batch.nodes.iter().find_map(|batch_node| {
+        let report = observation.report(&batch_node.node)?;
+        if batch.restarted(batch_node, Some(report)) { None } else { node_drain_blocker(report) }
+    })
+}
+
+/// Returns why clients may still be using a node, if they are.
+fn node_drain_blocker(report: &RollNodeReport) -> Option<DrainBlocker> {
+    match (&report.balancer, report.in_flight) {
         (Some(TargetState::InService), _) => Some(DrainBlocker::StillInService),
         // An older release does not report its requests in flight, so the load balancer's drain is awaited instead.
         (Some(TargetState::Draining), None) => Some(DrainBlocker::Deregistering),
         (_, Some(requests @ 1..)) => Some(DrainBlocker::Requests(requests)),
         _ => None,
-    };
-    reports.filter_map(blocker_of).next()
+    }
 }
 
 /// Returns the unmet condition of a gate, or `None` if the batch passes. Only covers gates that need no action.
@@ -104,7 +108,8 @@ pub fn unmet_condition(
             RollGate::Restart => Some("it has not restarted yet".to_owned()),
             RollGate::Ready => report.not_ready.clone(),
             RollGate::Seen if limits.is_disabled(SafetyRule::Seen) => None,
-            RollGate::Seen => membership_mismatch(batch_node, report, observation),
+            RollGate::Seen => stale_peer_view(batch_node, report, observation)
+                .or_else(|| diverged_or_unreachable_peer(batch_node, report, observation)),
             RollGate::InSync if limits.is_disabled(SafetyRule::InSync) => None,
             RollGate::InSync => pending_handoff(batch_node, report, observation),
             RollGate::Service => out_of_service(report),
@@ -113,15 +118,15 @@ pub fn unmet_condition(
     })
 }
 
-/// Describes a peer whose view of the node is stale, or that the node cannot reach.
-fn membership_mismatch(
+/// Describes the first peer that does not yet see the node as alive, restarted, at its ring epoch and connected.
+fn stale_peer_view(
     batch_node: &BatchNode,
     report: &RollNodeReport,
     observation: &ClusterObservation,
 ) -> Option<String> {
     let (own_epoch, _) = report.epoch;
-    for (peer, reported) in observation.reported_about(&batch_node.node) {
-        let why = match reported {
+    for (peer, view) in observation.reported_about(&batch_node.node) {
+        let why = match view {
             None => "does not know it".to_owned(),
             Some(member) if !member.alive => format!("sees it as {}", member.state),
             Some(member) if member.incarnation <= batch_node.incarnation => "has not heard of its restart".to_owned(),
@@ -132,6 +137,16 @@ fn membership_mismatch(
         return Some(format!("{peer} {why}"));
     }
 
+    None
+}
+
+/// Describes the first responding peer whose ring differs from the node's, or that the node cannot reach.
+fn diverged_or_unreachable_peer(
+    batch_node: &BatchNode,
+    report: &RollNodeReport,
+    observation: &ClusterObservation,
+) -> Option<String> {
+    let (own_epoch, _) = report.epoch;
     for (peer, peer_report) in observation.answering().filter(|(peer, _)| **peer != batch_node.node) {
         if peer_report.epoch != report.epoch {
             let (peer_epoch, _) = peer_report.epoch;

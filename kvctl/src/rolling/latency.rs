@@ -72,17 +72,21 @@ impl RequestCounterSnapshot {
             let empty = LatencyHistogram::default();
             let before = if process_before == process { latencies_before } else { &empty };
             failed += latencies.failed.saturating_sub(before.failed);
-
-            // A node's buckets are cumulative, but each of `buckets` counts only its own range.
-            let mut in_lower_buckets = 0;
-            for (index, (bound, count_now)) in latencies.buckets.iter().enumerate() {
-                let count_before = before.buckets.get(index).map_or(0, |(_, count)| *count);
-                let up_to_bound = count_now.saturating_sub(count_before);
-                *buckets.entry(bound.to_bits()).or_default() += up_to_bound.saturating_sub(in_lower_buckets);
-                in_lower_buckets = up_to_bound;
-            }
+            add_new_requests(&mut buckets, before, latencies);
         }
         TrafficSummary { requests: buckets.values().sum(), failed, p99: quantile(&buckets, 0.99) }
+    }
+}
+
+/// Adds a node's requests between two histograms to `buckets`, which is keyed by the `f64` bits of each upper bound.
+fn add_new_requests(buckets: &mut BTreeMap<u64, u64>, before: &LatencyHistogram, now: &LatencyHistogram) {
+    // A node's buckets are cumulative, but each of `buckets` counts only its own range.
+    let mut in_lower_buckets = 0;
+    for (index, (bound, count_now)) in now.buckets.iter().enumerate() {
+        let count_before = before.buckets.get(index).map_or(0, |(_, count)| *count);
+        let up_to_bound = count_now.saturating_sub(count_before);
+        *buckets.entry(bound.to_bits()).or_default() += up_to_bound.saturating_sub(in_lower_buckets);
+        in_lower_buckets = up_to_bound;
     }
 }
 

@@ -181,6 +181,8 @@ impl RollMachine {
         if self.lease.is_due(now, self.limits.lease) {
             return RollDecision::Lease;
         }
+
+        // A step may finish without a decision. The next step then runs on the same observation.
         loop {
             if let Some(decision) = self.advance(now, observation) {
                 return decision;
@@ -213,21 +215,27 @@ impl RollMachine {
             // The roll is already stopping. A failed undrain is retried, but never replaces the outcome.
             RollStep::Undo if was_last_attempt => self.step = RollStep::Finished,
             RollStep::Undo => {}
-            // A probe is retried until its timeout, however many attempts that takes.
-            RollStep::Probe => {
-                self.tally.failed_probes += 1;
-                if now >= self.step_started + self.limits.gate_timeout() {
-                    self.gate_timed_out(now, RollGate::Probe, error.reason.clone());
-                }
-            }
-            _ if was_last_attempt => {
-                self.outcome = RollOutcome::Failed { what: error.reason.clone() };
-                self.enter(RollStep::HandleFailure, now);
-            }
+            RollStep::Probe => self.probe_failed(now, error),
+            _ => self.retry_or_fail(now, error),
+        }
+    }
+
+    /// Counts a failed probe. It is retried until its timeout, however many attempts that takes.
+    fn probe_failed(&mut self, now: Duration, error: &ActionError) {
+        self.tally.failed_probes += 1;
+        if now >= self.step_started + self.limits.gate_timeout() {
+            self.gate_timed_out(now, RollGate::Probe, error.reason.clone());
+        }
+    }
+
+    /// Fails the step after its last attempt. Until then, its action is retried after the pause.
+    fn retry_or_fail(&mut self, now: Duration, error: &ActionError) {
+        if self.attempts >= self.limits.attempts {
+            self.outcome = RollOutcome::Failed { what: error.reason.clone() };
+            self.enter(RollStep::HandleFailure, now);
+        } else if self.step == RollStep::Restart {
             // The restart may have happened despite the error, so repeat the checks that precede it.
-            RollStep::Restart => self.enter(RollStep::AwaitDrain, now),
-            // The step stays the same, so its action is retried after the pause.
-            _ => {}
+            self.enter(RollStep::AwaitDrain, now);
         }
     }
 

@@ -69,18 +69,27 @@ pub fn next_batch(
     is_canary: bool,
     limits: &RollLimits,
 ) -> Vec<NodeName> {
-    let is_unhealthy = |node: &&NodeName| health.unwell.contains(*node) && !limits.is_disabled(SafetyRule::BadFirst);
-    // Restarting a node that serves nothing costs no availability, so it comes before other unhealthy nodes.
-    let out_of_service = remaining.iter().find(|node| is_unhealthy(node) && !health.serving.contains(*node));
-    let first = out_of_service.or_else(|| remaining.iter().find(is_unhealthy)).or_else(|| remaining.first());
-    let Some(first) = first else { return Vec::new() };
+    let is_unhealthy = |node: &NodeName| health.unwell.contains(node) && !limits.is_disabled(SafetyRule::BadFirst);
+    let Some(first) = most_urgent(remaining, health, is_unhealthy) else { return Vec::new() };
 
-    let has_same_zone_and_health = |node: &&NodeName| {
-        observation.zone(node) == observation.zone(first) && is_unhealthy(node) == is_unhealthy(&first)
+    let has_same_zone_and_health = |node: &NodeName| {
+        observation.zone(node) == observation.zone(first) && is_unhealthy(node) == is_unhealthy(first)
     };
     let max_nodes = if is_canary { 1 } else { budget.max_nodes() };
     let rest = remaining.iter().filter(|node| *node != first && has_same_zone_and_health(node));
     std::iter::once(first).chain(rest).take(max_nodes).cloned().collect()
+}
+
+/// Returns the node to restart first: an unhealthy one if there is any, and otherwise the next in order.
+fn most_urgent<'a>(
+    remaining: &'a [NodeName],
+    health: &NodeHealthSets,
+    is_unhealthy: impl Fn(&NodeName) -> bool,
+) -> Option<&'a NodeName> {
+    // Restarting a node that serves nothing costs no availability, so it comes before other unhealthy nodes.
+    let out_of_service = remaining.iter().find(|node| is_unhealthy(node) && !health.serving.contains(*node));
+    let unhealthy = out_of_service.or_else(|| remaining.iter().find(|node| is_unhealthy(node)));
+    unhealthy.or_else(|| remaining.first())
 }
 
 /// Simulates the remaining roll, assuming that each batch recovers. Returns each batch's impact, and all reasons why

@@ -120,13 +120,10 @@ pub fn blocking_reasons(
 
     let stops_serving_node = batch.iter().any(|node| health.serving.contains(*node));
     let may_start_stopped_nodes = already_unhealthy && consent.start_stopped;
-    if !may_start_stopped_nodes {
+    if may_start_stopped_nodes {
+        reasons.extend(unresponsive_outside_batch(observation, &batch, stops_serving_node, limits));
+    } else {
         reasons.extend(unresponsive_nodes(observation, limits));
-    } else if stops_serving_node {
-        // The batch's own nodes may be silent. Any other silent node may hold writes that the replicas lack, so no
-        // serving node is stopped meanwhile.
-        let concerns_batch = |reason: &UnsafeReason| reason.node().is_some_and(|node| batch.contains(node));
-        reasons.extend(unresponsive_nodes(observation, limits).into_iter().filter(|reason| !concerns_batch(reason)));
     }
     if observation.ring.is_none() && stops_serving_node {
         reasons.push(UnsafeReason::NoRing);
@@ -148,6 +145,21 @@ pub fn blocking_reasons(
     let impact = compute_quorum_impact(observation, &batch, &health, consent);
     reasons.extend(quorum_violation(&impact, limits));
     reasons
+}
+
+/// Reports unresponsive nodes outside the batch. They may hold writes that the other replicas lack, so no serving node
+/// is stopped meanwhile. They do not block a batch whose nodes are all down already.
+fn unresponsive_outside_batch(
+    observation: &ClusterObservation,
+    batch: &BTreeSet<&NodeName>,
+    stops_serving_node: bool,
+    limits: &RollLimits,
+) -> Vec<UnsafeReason> {
+    if !stops_serving_node {
+        return Vec::new();
+    }
+    let concerns_batch = |reason: &UnsafeReason| reason.node().is_some_and(|node| batch.contains(node));
+    unresponsive_nodes(observation, limits).into_iter().filter(|reason| !concerns_batch(reason)).collect()
 }
 
 /// Whether a batch of unhealthy nodes may restart during a rebalance, which may be waiting for them.
@@ -199,28 +211,27 @@ fn unready_nodes(observation: &ClusterObservation, limits: &RollLimits) -> Vec<U
     observation.answering().filter_map(unready_reason).collect()
 }
 
-/// Reports responding nodes with pending hints or dirty partitions. Silent nodes are reported separately.
+/// Reports responding nodes to which peers have yet to deliver single writes (hints) or whole (dirty) partitions.
 fn lagging_nodes(observation: &ClusterObservation, limits: &RollLimits) -> Vec<UnsafeReason> {
     let mut reasons = Vec::new();
     for (node, _) in observation.answering() {
         let hint_count = |report: &RollNodeReport| report.hints.get(node).copied().unwrap_or(0);
         let writes: u64 = observation.answering().map(|(_, report)| hint_count(report)).sum();
         if writes > 0 && !limits.is_disabled(SafetyRule::Hints) {
-            let holders = observation
-                .answering()
-                .filter(|(_, report)| hint_count(report) > 0)
-                .map(|(other, _)| other.clone())
-                .collect();
+            let holders = nodes_reporting(observation, |report| hint_count(report) > 0);
             reasons.push(UnsafeReason::Hints { node: node.clone(), writes, at: holders });
         }
 
-        let dirty = observation.answering().filter(|(_, report)| report.dirty.contains(node));
-        let holders: Vec<NodeName> = dirty.map(|(other, _)| other.clone()).collect();
+        let holders = nodes_reporting(observation, |report| report.dirty.contains(node));
         if !holders.is_empty() && !limits.is_disabled(SafetyRule::Dirty) {
             reasons.push(UnsafeReason::Dirty { node: node.clone(), at: holders });
         }
     }
     reasons
+}
+
+fn nodes_reporting(observation: &ClusterObservation, condition: impl Fn(&RollNodeReport) -> bool) -> Vec<NodeName> {
+    observation.answering().filter(|(_, report)| condition(report)).map(|(node, _)| node.clone()).collect()
 }
 
 /// Reports responding nodes that a peer considers down or has no connection to.
@@ -284,12 +295,12 @@ fn skewed_clocks(observation: &ClusterObservation, limits: &RollLimits) -> Vec<U
 
     let mut reasons = Vec::new();
     for (node, clock) in offsets {
-        let micros = clock.micros - median.micros;
+        let skew_micros = clock.micros - median.micros;
         let uncertainty = clock.uncertainty + median.uncertainty;
-        let min_skew = std::time::Duration::from_micros(micros.unsigned_abs()).saturating_sub(uncertainty);
+        let min_skew = std::time::Duration::from_micros(skew_micros.unsigned_abs()).saturating_sub(uncertainty);
         let limit = limits.clocks;
         if min_skew > limit {
-            reasons.push(UnsafeReason::Clock { node: node.clone(), millis: micros / 1000, uncertainty, limit });
+            reasons.push(UnsafeReason::Clock { node: node.clone(), millis: skew_micros / 1000, uncertainty, limit });
         }
     }
     reasons

@@ -87,6 +87,25 @@ impl ConnectionOverrides {
             self.check_context_token_is_safe(base)?;
         }
 
+        let standalone = self.standalone_context(base)?;
+
+        match context {
+            // With the context's own CA this is still the context's cluster, so it keeps its name.
+            Some((name, context)) if self.ca_file.is_none() => {
+                let mut merged = ClusterContext { cluster: context.cluster.clone(), ..standalone };
+                if self.endpoints.is_empty() {
+                    // The provider's details apply only to the context's own endpoints.
+                    merged.provider.clone_from(&context.provider);
+                    merged.aws.clone_from(&context.aws);
+                }
+                Ok((name.to_owned(), merged))
+            }
+            _ => Ok((standalone.cluster.clone(), standalone)),
+        }
+    }
+
+    /// Builds a context from the overrides. `base` supplies the endpoints, CA or token that they leave out.
+    fn standalone_context(&self, base: Option<&ClusterContext>) -> Result<ClusterContext, CommandError> {
         let endpoints = if self.endpoints.is_empty() {
             base.map(|context| context.endpoints.clone()).unwrap_or_default()
         } else {
@@ -104,28 +123,14 @@ impl ConnectionOverrides {
 
         // A cluster without a context is known only by its API, and is named after its first endpoint.
         let host = first_endpoint.trim_start_matches("https://").to_owned();
-        let standalone = ClusterContext {
+        Ok(ClusterContext {
             provider: REMOTE.to_owned(),
-            cluster: host.clone(),
+            cluster: host,
             ca_file: kvclient::Trust::parse(ca_file).to_setting(),
             token_file: std::path::absolute(token_file).unwrap_or_else(|_| token_file.clone()),
             aws: None,
             endpoints,
-        };
-
-        match context {
-            // With the context's own CA this is still the context's cluster, so it keeps its name.
-            Some((name, context)) if self.ca_file.is_none() => {
-                let mut merged = ClusterContext { cluster: context.cluster.clone(), ..standalone };
-                if self.endpoints.is_empty() {
-                    // The provider's details apply only to the context's own endpoints.
-                    merged.provider.clone_from(&context.provider);
-                    merged.aws.clone_from(&context.aws);
-                }
-                Ok((name.to_owned(), merged))
-            }
-            _ => Ok((host, standalone)),
-        }
+        })
     }
 
     /// Refuses overrides with which the token of the context could reach another cluster.

@@ -349,17 +349,26 @@ impl ClusterDir {
 
     /// Orders the deletion: subdirectories, other files, `cluster.json`, the lock. Without `cluster.json`, a retry
     /// would not recognise a directory that holds more than the lock.
-    fn removal_rank(&self, path: &Path) -> u8 {
+    fn removal_rank(&self, path: &Path) -> RemovalRank {
         if path.ends_with(LOCK_FILE) {
-            3
+            RemovalRank::Lock
         } else if path == self.cluster_file() {
-            2
+            RemovalRank::ClusterFile
         } else if path.is_dir() {
-            0
+            RemovalRank::Subdirectory
         } else {
-            1
+            RemovalRank::OtherFile
         }
     }
+}
+
+/// The entries of a cluster's directory, in the order of their deletion.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum RemovalRank {
+    Subdirectory,
+    OtherFile,
+    ClusterFile,
+    Lock,
 }
 
 /// Reads a text file that may be missing, as UTF-8 with LF line endings however it was saved.

@@ -34,7 +34,8 @@ pub(crate) fn find_due<'a>(dir: &ClusterDir, mut plan: CertificatePlan<'a>, now:
     is_any_due.then_some(plan)
 }
 
-/// Whether to replace a certificate with one that expires at `renewed_expiry`. Times are seconds since 1970.
+/// Whether to replace a certificate with one that expires at `renewed_expiry`. Times are seconds since 1970. A missing
+/// or unreadable certificate has no expiry to check, and does not trigger a renewal.
 fn needs_renewal(files: &CertificatePaths, plan: &CertificatePlan<'_>, renewed_expiry: i64, now: i64) -> bool {
     let Some(certificate) = secrets::read_certificate(&files.certificate) else { return false };
     let expiry = certificate.not_after;

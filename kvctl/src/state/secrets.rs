@@ -229,7 +229,8 @@ fn balancer_domain_file(dir: &ClusterDir) -> PathBuf {
     dir.certificate_dir().join("load-balancer.domain")
 }
 
-/// Like [`issue_balancer_certificate`], but keeps a certificate for the same domain that is valid at `until` (seconds since 1970).
+/// Like [`issue_balancer_certificate`], but keeps a certificate for the same domain that is valid at `until`
+/// (seconds since 1970). A missing CA is an error if the cluster is already `formed`.
 ///
 /// # Errors
 /// See [`issue_balancer_certificate`].
@@ -237,20 +238,24 @@ pub fn ensure_balancer_certificate(dir: &ClusterDir, network: &Network, formed: 
     let files = balancer_files(dir);
     check_private(&files.key, 0o600)?;
     let has_same_domain = read_text(&balancer_domain_file(dir))? == Some(network.domain());
-
-    let ca_bundle = read_text(&ca_file(dir))?.unwrap_or_default();
-    let key = read_text(&files.key)?.unwrap_or_default();
-    let is_valid = read_certificate(&files.certificate).is_some_and(|facts| {
-        // A certificate that was not in use during a CA rotation is still signed by the old CA.
-        let is_trusted = CertificateFacts::all(&ca_bundle).any(|ca| facts.names_issuer(&ca));
-        let has_wrong_key = facts.matches_key(&key) == Some(false);
-        facts.not_after >= until && is_trusted && !has_wrong_key
-    });
+    let is_valid = is_certificate_valid(dir, &files, until)?;
     if has_same_domain && is_valid && files.key.exists() {
         Ok(())
     } else {
         issue_balancer_certificate(dir, network, formed)
     }
+}
+
+/// Whether a certificate lasts to `until`, names a trusted CA as its issuer, and does not conflict with its key.
+fn is_certificate_valid(dir: &ClusterDir, files: &CertificatePaths, until: i64) -> Result<bool, Error> {
+    let ca_bundle = read_text(&ca_file(dir))?.unwrap_or_default();
+    let key = read_text(&files.key)?.unwrap_or_default();
+    let Some(certificate) = read_certificate(&files.certificate) else { return Ok(false) };
+
+    // A certificate that was not in use during a CA rotation is still signed by the old CA.
+    let is_trusted = CertificateFacts::all(&ca_bundle).any(|ca| certificate.names_issuer(&ca));
+    let has_wrong_key = certificate.matches_key(&key) == Some(false);
+    Ok(certificate.not_after >= until && is_trusted && !has_wrong_key)
 }
 
 fn issue_node_certificate(
@@ -268,6 +273,7 @@ fn issue_node_certificate(
     Ok(issued.write(&files.certificate, &files.key)?)
 }
 
+/// Generates the gossip keyring if it is missing. In a cluster that is already `formed`, that is an error instead.
 fn ensure_keyring(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
     let path = dir.keyring_file();
     check_private(&path, 0o600)?;
@@ -291,7 +297,8 @@ pub(crate) fn check_admin_token(dir: &ClusterDir) -> Result<(), Error> {
     if dir.tokens_file().exists() && !path.exists() { Err(Error::Lost { path }) } else { Ok(()) }
 }
 
-/// Generates the admin token and the file with its hash, unless both exist or the cluster is already `formed`.
+/// Generates the admin token and the file with its hash, unless both exist. In a cluster that is already `formed`, a
+/// missing file is an error instead.
 fn ensure_admin_token(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
     let hashes_file = dir.tokens_file();
     let token_file = dir.admin_token_file();

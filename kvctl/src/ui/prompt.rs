@@ -23,12 +23,8 @@ impl Ui {
             CommandError::new(Exit::Refused, "cannot read the confirmation").because(error).hint("nothing was changed")
         };
         print_stderr(question);
-        let (sender, receiver) = mpsc::sync_channel(1);
-        let read = move || {
-            let mut typed = String::new();
-            drop(sender.send(io::stdin().read_line(&mut typed).map(|_| typed)));
-        };
-        std::thread::Builder::new().name("prompt".to_owned()).spawn(read).map_err(|error| unreadable(&error))?;
+        let receiver = spawn_line_reader().map_err(|error| unreadable(&error))?;
+
         loop {
             let received = receiver.recv_timeout(SIGNAL_POLL_INTERVAL);
             if self.interruption.is_requested() {
@@ -41,4 +37,16 @@ impl Ui {
             }
         }
     }
+}
+
+/// Reads one line of standard input on a new thread, and returns the channel on which it arrives.
+fn spawn_line_reader() -> io::Result<mpsc::Receiver<io::Result<String>>> {
+    let (sender, receiver) = mpsc::sync_channel(1);
+    std::thread::Builder::new().name("prompt".to_owned()).spawn(move || {
+        let mut typed = String::new();
+        let line = io::stdin().read_line(&mut typed).map(|_| typed);
+        // The receiver is gone if a signal has ended the prompt.
+        drop(sender.send(line));
+    })?;
+    Ok(receiver)
 }

@@ -20,20 +20,25 @@ static SPINNERS: OnceLock<MultiProgress> = OnceLock::new();
 
 /// Adds a spinner, which disappears when it is dropped. Each redraw calls `describe`, on another thread.
 pub(super) fn add(describe: impl Fn() -> String + Clone + Send + Sync + 'static) -> ProgressBar {
+    let style = row_style(describe);
+    let spinners = SPINNERS.get_or_init(|| {
+        let terminal = Box::new(StderrTerminal::default());
+        MultiProgress::with_draw_target(ProgressDrawTarget::term_like_with_hz(terminal, MAX_REDRAWS_PER_SECOND))
+    });
+    let spinner = spinners.add(ProgressBar::hidden().with_style(style));
+    spinner.enable_steady_tick(TICK);
+    spinner
+}
+
+/// Returns a style that draws the spinner's current frame and the text of `describe`, fitted to the terminal.
+fn row_style(describe: impl Fn() -> String + Clone + Send + Sync + 'static) -> ProgressStyle {
     let draw_row = move |state: &ProgressState, row: &mut dyn std::fmt::Write| {
         let ticks = usize::try_from(state.elapsed().as_millis() / TICK.as_millis()).unwrap_or_default();
         let text = format!(" {} {}", FRAMES[ticks % FRAMES.len()], describe());
         let _infallible = row.write_str(&Stream::Stderr.fit(&text));
     };
     let style = ProgressStyle::with_template("{row}").unwrap_or_else(|_| ProgressStyle::default_spinner());
-
-    let spinners = SPINNERS.get_or_init(|| {
-        let terminal = Box::new(StderrTerminal::default());
-        MultiProgress::with_draw_target(ProgressDrawTarget::term_like_with_hz(terminal, MAX_REDRAWS_PER_SECOND))
-    });
-    let spinner = spinners.add(ProgressBar::hidden().with_style(style.with_key("row", draw_row)));
-    spinner.enable_steady_tick(TICK);
-    spinner
+    style.with_key("row", draw_row)
 }
 
 /// Erases the spinners, calls `print`, and draws them again below its output.

@@ -49,6 +49,7 @@ pub(crate) fn draw_table_with_width<const COLUMNS: usize>(
     draw(headings, columns_by_importance, rows, Some(max_width))
 }
 
+/// Draws the most important columns that fit `max_width`, or all columns if there is no limit.
 fn draw<const COLUMNS: usize>(
     headings: [&str; COLUMNS],
     columns_by_importance: [usize; COLUMNS],
@@ -61,6 +62,11 @@ fn draw<const COLUMNS: usize>(
     };
     let column_widths: [usize; COLUMNS] = std::array::from_fn(column_width);
     let kept = fitting_columns(&columns_by_importance, column_widths, max_width);
+    draw_columns(headings, rows, &kept)
+}
+
+/// Draws the columns whose indexes are in `kept`. The header ends with a marker if any column was dropped.
+fn draw_columns<const COLUMNS: usize>(headings: [&str; COLUMNS], rows: &[[String; COLUMNS]], kept: &[usize]) -> String {
     let mut header: Vec<&str> = kept.iter().map(|column| headings[*column]).collect();
     if kept.len() < COLUMNS {
         header.push(DROPPED_MARKER);
@@ -108,6 +114,8 @@ pub fn format_bytes(count: u64) -> String {
     if count < 1024 {
         return format!("{count} B");
     }
+
+    // The size is counted in tenths of `UNITS[unit]`, so the decimal is rounded down.
     let mut tenths = count.saturating_mul(10) / 1024;
     let mut unit = 0;
     while tenths / 10 >= 1024 && unit + 1 < UNITS.len() {

@@ -30,8 +30,7 @@ pub(super) fn wrap(text: &str, width: usize) -> String {
     lines.join("\n")
 }
 
-/// Wraps a line phrase by phrase, where a phrase is a run of words between punctuation. A command or a short phrase is
-/// treated as one word if it fits a row, so that it is not split.
+/// Wraps a line phrase by phrase, where a phrase is a run of words between punctuation.
 fn wrap_line(line: &str, width: usize) -> String {
     if visible_width(line) <= width {
         return line.to_owned();
@@ -43,21 +42,7 @@ fn wrap_line(line: &str, width: usize) -> String {
     let indent = hanging_indent(&words).min(max_indent);
     let mut rows = WrappedRows { text: String::new(), column: 0, indent, width };
     for phrase in words.chunk_by(|word, next| !starts_phrase(word, next)) {
-        let joined: String = phrase.iter().flat_map(|word| [word.gap, word.text]).collect();
-        let unsplit = Word { gap: phrase[0].gap, text: joined.trim_start_matches(' ') };
-        let is_command = PROGRAMS.contains(&phrase[0].bare());
-        // A sentence may also begin with a program's name, so only a phrase with flags is continued with backslashes.
-        let has_flags = phrase.iter().any(|word| word.text.starts_with('-'));
-        let is_count = matches!(phrase, [number, _noun] if number.text.parse::<usize>().is_ok());
-        let fits_a_row = indent + visible_width(unsplit.text) <= width;
-
-        if fits_a_row && (is_command || is_count || visible_width(unsplit.text) <= MAX_UNSPLIT_PHRASE) {
-            rows.push(&unsplit);
-        } else if is_command && has_flags {
-            rows.push_long_command(phrase);
-        } else {
-            phrase.iter().for_each(|word| rows.push(word));
-        }
+        rows.push_phrase(phrase);
     }
     rows.text
 }
@@ -167,6 +152,28 @@ impl WrappedRows {
             self.column = indent + visible_width(word.text);
         }
         self.text.push_str(word.text);
+    }
+
+    /// Appends a non-empty run of words. A command, a count such as `3 nodes` or a short phrase is treated as one word
+    /// if it fits a row, so that it is not split.
+    fn push_phrase(&mut self, phrase: &[Word<'_>]) {
+        let joined: String = phrase.iter().flat_map(|word| [word.gap, word.text]).collect();
+        let unsplit = Word { gap: phrase[0].gap, text: joined.trim_start_matches(' ') };
+
+        let is_command = PROGRAMS.contains(&phrase[0].bare());
+        // A sentence may also begin with a program's name, so only a phrase with flags is continued with backslashes.
+        let has_flags = phrase.iter().any(|word| word.text.starts_with('-'));
+        let is_count = matches!(phrase, [number, _noun] if number.text.parse::<usize>().is_ok());
+        let is_short = visible_width(unsplit.text) <= MAX_UNSPLIT_PHRASE;
+        let fits_a_row = self.indent + visible_width(unsplit.text) <= self.width;
+
+        if fits_a_row && (is_command || is_count || is_short) {
+            self.push(&unsplit);
+        } else if is_command && has_flags {
+            self.push_long_command(phrase);
+        } else {
+            phrase.iter().for_each(|word| self.push(word));
+        }
     }
 }
 

@@ -110,10 +110,12 @@ impl ExpectedCredentials<'_> {
         }
 
         // A rotation must also wait until the peer connections that use the old credentials are replaced.
+        // The gauge is a whole number, so its text starts with `0` only if it is zero.
         let has_outdated_connections = !outdated_connection_count.starts_with('0');
         if self.is_rotation && has_outdated_connections { Some(Unconfirmed::Reconnecting) } else { None }
     }
 
+    /// Returns the fingerprint that `node` should report for `file`, or `None` if the local copy cannot be read.
     fn fingerprint_of(&self, file: &str, node: &NodeName) -> Option<String> {
         let path = match file {
             CA => secrets::ca_file(self.dir),
@@ -122,7 +124,8 @@ impl ExpectedCredentials<'_> {
             // The only other file holds the tokens. Its fingerprint covers the parsed entries instead of the text.
             _ => return Some(token_fingerprint(&secrets::read_tokens(self.dir).ok()?)),
         };
-        Some(fingerprint(&secrets::read_text(&path).ok()??))
+        let text = secrets::read_text(&path).ok().flatten()?;
+        Some(fingerprint(&text))
     }
 }
 

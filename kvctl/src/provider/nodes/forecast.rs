@@ -67,16 +67,16 @@ pub fn predict_ring_change(
 
 /// Returns the new state of each existing node that the change removes or adds back.
 fn state_changes(epoch: &RingEpoch, ring: &RingDocument, options: &ForecastOptions) -> Vec<(NodeId, NodeState)> {
-    // Nodes that are already leaving must be removed again, because the reconstructed ring does not mark them so.
-    // Adding such a node cancels its removal.
-    let leaving = ring.change.iter().flat_map(|change| &change.leaving);
     let is_added = |name: &String| options.add.iter().any(|(added, _)| added == name);
-    let removed: Vec<&String> = options.remove.iter().chain(leaving.filter(|name| !is_added(name))).collect();
+    let was_leaving = |name: &String| ring.change.as_ref().is_some_and(|change| change.leaving.contains(name));
 
     let mut states = Vec::new();
     for node in epoch.nodes() {
         let name = node.name.to_string();
-        if removed.contains(&&name) {
+        // Nodes that are already leaving must be removed again, because the reconstructed ring does not mark them so.
+        // Adding such a node cancels its removal.
+        let is_still_leaving = was_leaving(&name) && !is_added(&name);
+        if options.remove.contains(&name) || is_still_leaving {
             states.push((node.id, NodeState::Leaving));
         } else if is_added(&name) && node.state != NodeState::Active {
             states.push((node.id, NodeState::Active));
@@ -100,6 +100,27 @@ fn reconstruct_stable_epoch(ring: &RingDocument, partitions: &PartitionsDocument
     let mut nodes = ring.nodes.iter().map(ring_node_from_api).collect::<Result<Vec<_>, _>>()?;
     // An epoch requires its nodes in id order, and the table refers to them by index.
     nodes.sort_by_key(|node| node.id);
+    let holder_indexes = final_holder_indexes(&nodes, ring, partitions)?;
+
+    // A node without partitions must have been drained by an operator.
+    for (index, node) in (0_u16..).zip(&mut nodes) {
+        if !holder_indexes.contains(&index) {
+            node.state = NodeState::Draining;
+        }
+    }
+
+    let table = AssignmentTable::from_cells(partitions.replicas, holder_indexes)
+        .ok_or("the partitions have different numbers of copies")?;
+    let count = u32::try_from(partitions.partitions.len()).unwrap_or(u32::MAX);
+    build_stable_epoch(nodes, table, count)
+}
+
+/// Returns the index in `nodes` of the holder of each replica, partition by partition.
+fn final_holder_indexes(
+    nodes: &[RingNode],
+    ring: &RingDocument,
+    partitions: &PartitionsDocument,
+) -> Result<Vec<u16>, String> {
     let index_of = |name: &String| {
         let index = nodes.iter().position(|node| node.name.as_str() == name);
         index.and_then(|index| u16::try_from(index).ok()).ok_or_else(|| format!("{name} is not in the ring"))
@@ -116,18 +137,7 @@ fn reconstruct_stable_epoch(ring: &RingDocument, partitions: &PartitionsDocument
             holder_indexes.push(index_of(final_holder)?);
         }
     }
-
-    // A node without partitions must have been drained by an operator.
-    for (index, node) in (0_u16..).zip(&mut nodes) {
-        if !holder_indexes.contains(&index) {
-            node.state = NodeState::Draining;
-        }
-    }
-
-    let table = AssignmentTable::from_cells(partitions.replicas, holder_indexes)
-        .ok_or("the partitions have different numbers of copies")?;
-    let count = u32::try_from(partitions.partitions.len()).unwrap_or(u32::MAX);
-    build_stable_epoch(nodes, table, count)
+    Ok(holder_indexes)
 }
 
 /// Builds an epoch for the planner. Fields that a forecast does not need are placeholders that pass validation.

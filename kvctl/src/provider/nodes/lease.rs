@@ -92,8 +92,8 @@ fn has_majority_holder(votes: &[(NodeName, LeaseVote)]) -> bool {
     holders.iter().any(|holder| votes_for(holder) > voters / 2)
 }
 
-/// Succeeds if a majority granted the lease. A refusal names another holder if there is one, and otherwise the nodes
-/// that did not respond.
+/// Succeeds if a majority granted the lease, or if no node supports leases. A refusal names another holder if there is
+/// one, and otherwise the nodes that did not respond.
 pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis, LeaseRefused> {
     let voters = count_voters(votes);
     let granted = votes.iter().filter(|(_, vote)| *vote == LeaseVote::Granted).count();
@@ -105,6 +105,7 @@ pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis,
     if granted >= needed {
         return Ok(LeaseBasis::Majority);
     }
+
     for (_, vote) in votes {
         if let LeaseVote::Held { holder, until } = vote {
             return Err(LeaseRefused::Held { holder: holder.clone(), until: until.clone() });

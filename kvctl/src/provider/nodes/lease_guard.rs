@@ -14,8 +14,7 @@ use crate::state::{ClusterDir, ClusterLock, Error, describe_lock_holder};
 /// Holds the directory lock and the lease once [`LeaseGuard::take`] succeeds.
 #[derive(Default)]
 pub struct LeaseGuard {
-    /// Id of the lease.
-    operation: Mutex<String>,
+    lease_id: Mutex<String>,
     dir_lock: Mutex<Option<ClusterLock>>,
 }
 
@@ -23,7 +22,7 @@ impl LeaseGuard {
     /// Returns the id of the lease, which also identifies the operation.
     #[must_use]
     pub fn operation(&self) -> String {
-        self.operation.lock().clone()
+        self.lease_id.lock().clone()
     }
 
     /// Whether the directory lock is held.
@@ -48,7 +47,7 @@ impl LeaseGuard {
         if is_first_attempt {
             *self.dir_lock.lock() = Some(dir.lock()?);
         }
-        self.operation.lock().clone_from(&lease.id);
+        self.lease_id.lock().clone_from(&lease.id);
         let granted = nodes.lease(lease, duration).await;
         if is_first_attempt && granted.is_err() {
             drop(self.dir_lock.lock().take());

@@ -64,13 +64,13 @@ async fn read(
     (node, client): &(&NodeName, &Client),
     (writer, value): &(&NodeName, Bytes),
 ) -> Result<(), QuorumProbeError> {
-    let found = client.get(&probe_key(writer), QUORUM).await.map_err(|error| probe_error(node, &error))?;
-    let read = match found {
-        Some(found) if found.value == value => return Ok(()),
-        Some(found) => format!("{} other bytes", found.value.len()),
+    let stored = client.get(&probe_key(writer), QUORUM).await.map_err(|error| probe_error(node, &error))?;
+    let wrong_content = match stored {
+        Some(item) if item.value == value => return Ok(()),
+        Some(item) => format!("{} other bytes", item.value.len()),
         None => "nothing".to_owned(),
     };
-    Err(QuorumProbeError::WrongRead { node: (*node).clone(), writer: (*writer).clone(), read })
+    Err(QuorumProbeError::WrongRead { node: (*node).clone(), writer: (*writer).clone(), read: wrong_content })
 }
 
 // Names of release 0.3.0.

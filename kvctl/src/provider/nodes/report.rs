@@ -137,14 +137,17 @@ fn health_warning(metrics: &str, node: &str) -> Option<String> {
     // `NodeUnreachable` is skipped: a broken link is neither node's fault, and the roll has newer data on links.
     let mut kinds = metrics::parse_warning_kinds(metrics, node).into_iter();
     let kind = kinds.find(|kind| *kind != ConditionKind::NodeUnreachable.name())?;
+
     let texts = [
         (ConditionKind::WrongZone, "it runs in another zone than its replicas were placed for"),
         (ConditionKind::WrongClock, "most other nodes show another time"),
         (ConditionKind::StoreFailing, "its store is corrupt, or its disk hangs"),
         (ConditionKind::Stalled, "background work on it is stalled"),
     ];
-    let known = texts.into_iter().find(|(known, _)| known.name() == kind);
-    Some(known.map_or_else(|| format!("its health has the warning {kind}"), |(_, text)| text.to_owned()))
+    match texts.into_iter().find(|(condition, _)| condition.name() == kind) {
+        Some((_, text)) => Some(text.to_owned()),
+        None => Some(format!("its health has the warning {kind}")),
+    }
 }
 
 /// Converts the response to `GET /v1/partitions`. Returns `None` before the ring is formed. The response does not

@@ -42,7 +42,8 @@ pub struct TerraformBinary {
 }
 
 impl TerraformBinary {
-    /// Finds the binary and checks its version. `profile` is the cluster's AWS profile, if it has one.
+    /// Finds the binary at the path that the user `named`, or else in `search_path`, and checks its version.
+    /// `profile` is the cluster's AWS profile, if it has one.
     ///
     /// # Errors
     /// The binary is missing, cannot be run, or is too old.
@@ -57,23 +58,34 @@ impl TerraformBinary {
             provider: ProviderChoice::default(),
         };
 
-        let mut command = binary.command(Path::new("/"));
-        command.args(["version", "-json"]);
-        let output = run::capture(command, "version", MAX_VERSION_BYTES).await;
-        let output = output.map_err(|error| binary.unusable(&error.to_string()))?;
-        let document: Value = serde_json::from_str(&output).unwrap_or_default();
-        let version = document.get("terraform_version").and_then(Value::as_str).map(str::to_owned);
-        binary.version = version.ok_or_else(|| binary.unusable("it does not report its version"))?;
+        binary.version = binary.query_version().await?;
         if !is_at_least(&binary.version, MIN_VERSION_PARTS) {
             return Err(binary.too_old());
         }
 
+        binary.provider.is_opentofu = binary.identifies_as_opentofu().await;
+        Ok(binary)
+    }
+
+    /// Asks the binary for its version. This needs no workspace, so it runs in the root directory.
+    async fn query_version(&self) -> Result<String, Error> {
+        let mut command = self.command(Path::new("/"));
+        command.args(["version", "-json"]);
+        let output = run::capture(command, "version", MAX_VERSION_BYTES).await;
+        let output = output.map_err(|error| self.unusable(&error.to_string()))?;
+
+        let document: Value = serde_json::from_str(&output).unwrap_or_default();
+        let version = document.get("terraform_version").and_then(Value::as_str).map(str::to_owned);
+        version.ok_or_else(|| self.unusable("it does not report its version"))
+    }
+
+    /// Whether the binary calls itself OpenTofu. If the command fails, it counts as Terraform.
+    async fn identifies_as_opentofu(&self) -> bool {
         // Only the plain output names the product, and OpenTofu is often installed as `terraform`.
-        let mut command = binary.command(Path::new("/"));
+        let mut command = self.command(Path::new("/"));
         command.arg("version");
         let output = run::capture(command, "version", MAX_VERSION_BYTES).await;
-        binary.provider.is_opentofu = output.is_ok_and(|text| text.contains("OpenTofu v"));
-        Ok(binary)
+        output.is_ok_and(|text| text.contains("OpenTofu v"))
     }
 
     /// Selects a version of the AWS provider. `None` is the version in the embedded lock file.

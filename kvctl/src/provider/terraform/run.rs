@@ -45,6 +45,7 @@ struct RunOutput {
 }
 
 impl RunOutput {
+    /// Keeps what an error report needs: the first diagnostics, the last text lines, and whether anything changed.
     fn record(&mut self, event: &TerraformEvent) {
         match event {
             TerraformEvent::Diagnostic(diagnostic) if self.diagnostics.len() < MAX_DIAGNOSTICS => {
@@ -130,20 +131,24 @@ fn run_result(
         // A run that succeeded despite a request to stop counts as a success.
         (Some(code), _) if success_codes.contains(&code) => Ok(code),
         (_, Some(reason)) => Err(Error::Stopped { command, late: reason == StopReason::Deadline, changed }),
-        _ => {
-            if let Some(lock) = output.lock_info() {
-                return Err(Error::Locked(Box::new(lock)));
-            }
-
-            let RunOutput { mut diagnostics, text_lines: messages, .. } = output;
-            diagnostics.retain(|diagnostic| diagnostic.severity == DiagnosticSeverity::Error);
-            let mut messages: Vec<String> = messages.into();
-            if status.code().is_none() {
-                messages.push(format!("it exited unexpectedly: {status}"));
-            }
-            Err(Error::Failed { command, diagnostics, words: messages, changed, log: log.to_owned() })
-        }
+        _ => Err(failure_error(command, log, status, output)),
     }
+}
+
+/// Returns the error of a run that failed by itself, on the state lock or otherwise.
+fn failure_error(command: &'static str, log: &Path, status: ExitStatus, output: RunOutput) -> Error {
+    if let Some(lock) = output.lock_info() {
+        return Error::Locked(Box::new(lock));
+    }
+
+    let RunOutput { mut diagnostics, text_lines, changed } = output;
+    diagnostics.retain(|diagnostic| diagnostic.severity == DiagnosticSeverity::Error);
+    let mut messages: Vec<String> = text_lines.into();
+    let was_killed_by_signal = status.code().is_none();
+    if was_killed_by_signal {
+        messages.push(format!("it exited unexpectedly: {status}"));
+    }
+    Error::Failed { command, diagnostics, words: messages, changed, log: log.to_owned() }
 }
 
 /// Runs a read-only command and returns its output, which may have at most `limit` bytes.

@@ -287,6 +287,7 @@ impl TerraformWorkspace {
         self.run_with_events("force-unlock", &["force-unlock", "-force", id], &[EXIT_SUCCESS], control).await.map(drop)
     }
 
+    /// Runs Terraform and returns its exit code, one of `success_codes`. `name` labels its errors and its log file.
     async fn run_with_events(
         &self,
         name: &'static str,

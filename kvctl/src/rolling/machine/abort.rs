@@ -22,11 +22,14 @@ impl RollMachine {
     /// Rolls back or stops after the last attempt at an action has failed. `self.outcome` holds that failure.
     pub(super) fn handle_failure(&mut self, now: Duration, observation: &ClusterObservation) {
         let failure = self.outcome.clone();
-        let Some(batch) = &self.journal.batch else { return self.stop(now, failure) };
+        let Some(batch) = &self.journal.batch else {
+            // No node is being restarted, so there is nothing to roll back.
+            return self.stop(now, failure);
+        };
+
         let runs_old_process = batch.nodes.iter().all(|batch_node| {
-            observation
-                .report(&batch_node.node)
-                .is_some_and(|report| batch_node.process.as_ref() == Some(&report.process))
+            let Some(report) = observation.report(&batch_node.node) else { return false };
+            batch_node.process.as_ref() == Some(&report.process)
         });
         // A canary that still runs its old process counts as rolled back without another restart.
         if runs_old_process && is_changed_canary(batch) {

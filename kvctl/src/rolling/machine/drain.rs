@@ -19,7 +19,8 @@ use crate::rolling::reason::UnsafeReason;
 use crate::rolling::safety::{self, NodeHealthSets, SafetyExceptions};
 
 impl RollMachine {
-    /// Starts the next batch once that is safe. Returns `None` if the machine has moved on to another step.
+    /// Ends the run if no node is left or it was interrupted, and otherwise tries to start the next batch. Returns
+    /// `None` if the machine has moved on to another step.
     pub(super) fn choose_batch(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         // Skip nodes that have left the cluster.
         self.journal.left.retain(|node| observation.nodes.contains_key(node));
@@ -36,13 +37,20 @@ impl RollMachine {
             return Some(RollDecision::Lease);
         }
 
+        self.start_batch_if_safe(now, observation)
+    }
+
+    /// Picks the next batch, and starts it once it is safe, the lease is fresh and the baseline traffic is measured.
+    /// Returns `None` if the machine has moved on to another step.
+    fn start_batch_if_safe(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
         let canary = self.journal.needs_canary();
         let health = NodeHealthSets::of(observation);
         let budget = self.journal.options.budget;
         let nodes = order::next_batch(&self.journal.left, observation, &health, budget, canary, &self.limits);
         let already_unhealthy = nodes.iter().all(|node| health.unwell.contains(node));
-        let reasons = if untouched {
-            // Refuse now if a later batch would be unsafe.
+
+        let reasons = if self.journal.is_untouched() {
+            // Before the first node is touched, all batches are checked, so that the roll does not stop halfway.
             let (_, reasons) = order::preview(observation, &self.journal, &self.limits);
             reasons
         } else {
@@ -100,10 +108,25 @@ impl RollMachine {
         let observations = earlier_observations + 1;
         self.unsafe_since = Some((since, observations));
 
+        if !self.has_waited_enough(now, since, observations, &reasons) {
+            let what = reasons.first().map(ToString::to_string).unwrap_or_default();
+            return Some(self.wait(now, what));
+        }
+
+        if self.journal.is_untouched() {
+            return Some(self.finish_run(RollOutcome::Refused { reasons }));
+        }
+        self.stop(now, RollOutcome::Unsafe { reasons });
+        None
+    }
+
+    /// Whether to give up on a cluster that has been unsafe for `observations` in a row, starting at `since`.
+    fn has_waited_enough(&self, now: Duration, since: Duration, observations: u32, reasons: &[UnsafeReason]) -> bool {
         let untouched = self.journal.is_untouched();
         let is_transient = reasons.iter().all(UnsafeReason::is_transient);
         let is_between_batches = !untouched && self.step == RollStep::Choose;
-        let has_waited_enough = if untouched && !is_transient {
+
+        if untouched && !is_transient {
             // Waiting will not help, so the roll only rules out a lost response before it refuses to start.
             observations >= self.limits.confirmations
         } else if is_between_batches && is_transient {
@@ -111,17 +134,7 @@ impl RollMachine {
             now >= since + self.limits.gate_timeout()
         } else {
             now >= since + self.limits.settle
-        };
-        if !has_waited_enough {
-            let what = reasons.first().map(ToString::to_string).unwrap_or_default();
-            return Some(self.wait(now, what));
         }
-
-        if untouched {
-            return Some(self.finish_run(RollOutcome::Refused { reasons }));
-        }
-        self.stop(now, RollOutcome::Unsafe { reasons });
-        None
     }
 
     /// Returns `None` if the lease is fresh, so that the caller may proceed. Otherwise requests the lease, or stops the
@@ -205,16 +218,7 @@ impl RollMachine {
         let peers_notified = waited >= self.limits.notice || is_batch_silent;
 
         let blocker = gate::drain_blocker(batch, observation);
-        let (awaited, blocker_timeout) = match &blocker {
-            None => ("notifying the other nodes".to_owned(), Duration::ZERO),
-            Some(DrainBlocker::StillInService) => {
-                ("the load balancer still sends requests".to_owned(), self.limits.deregistration)
-            }
-            Some(DrainBlocker::Deregistering) => {
-                ("the load balancer is draining it".to_owned(), self.limits.deregistration)
-            }
-            Some(DrainBlocker::Requests(count)) => (format!("{count} requests in flight"), self.limits.requests),
-        };
+        let (awaited, blocker_timeout) = self.drain_wait(blocker.as_ref());
 
         if !peers_notified || waited < blocker_timeout {
             return Some(self.wait(now, awaited));
@@ -240,6 +244,20 @@ impl RollMachine {
         None
     }
 
+    /// Returns the progress text and the timeout of the wait for `blocker`. Without one, only gossip is awaited.
+    fn drain_wait(&self, blocker: Option<&DrainBlocker>) -> (String, Duration) {
+        match blocker {
+            None => ("notifying the other nodes".to_owned(), Duration::ZERO),
+            Some(DrainBlocker::StillInService) => {
+                ("the load balancer still sends requests".to_owned(), self.limits.deregistration)
+            }
+            Some(DrainBlocker::Deregistering) => {
+                ("the load balancer is draining it".to_owned(), self.limits.deregistration)
+            }
+            Some(DrainBlocker::Requests(count)) => (format!("{count} requests in flight"), self.limits.requests),
+        }
+    }
+
     /// Rechecks whether the batch may be restarted. Another node may have failed since it was chosen.
     fn recheck_safety(&self, observation: &ClusterObservation) -> Vec<UnsafeReason> {
         if self.limits.is_disabled(SafetyRule::SecondObservation) {
@@ -253,8 +271,10 @@ impl RollMachine {
         let already_unhealthy = batch.is_known_unhealthy() || self.resumed;
         let consent = SafetyExceptions { start_stopped: true, ..self.consent() };
         let mut reasons = safety::blocking_reasons(observation, &nodes, already_unhealthy, consent, &self.limits);
-        // Ignore problems of the batch's own nodes, which our drain caused.
-        reasons.retain(|reason| !reason.node().is_some_and(|node| nodes.contains(node)));
+
+        // The drain itself causes problems on the batch's nodes, so those are ignored.
+        let concerns_batch = |reason: &UnsafeReason| reason.node().is_some_and(|node| nodes.contains(node));
+        reasons.retain(|reason| !concerns_batch(reason));
         reasons
     }
 

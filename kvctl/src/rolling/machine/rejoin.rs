@@ -38,15 +38,9 @@ impl RollMachine {
             return Some(self.wait(now, awaited));
         }
 
-        let description = match gate {
-            RollGate::Seen => {
-                let responding_peers = observation.answering().count().saturating_sub(1);
-                format!("seen by {responding_peers} of {}", observation.nodes.len().saturating_sub(1))
-            }
-            gate => gate.word().to_owned(),
-        };
-        self.record_gate_passed(gate, now, description);
+        self.record_gate_passed(gate, now, describe_passed_gate(gate, observation));
 
+        // A node that only has to run skips the remaining gates, the probe and the soak, but is still undrained.
         match gate {
             RollGate::Service if only_needs_to_run => self.finish_batch(now),
             RollGate::Service => self.enter(RollStep::Probe, now),
@@ -100,15 +94,7 @@ impl RollMachine {
         };
 
         match verdict {
-            Err(fault) if !rolled_back => {
-                // A fault restarts the window, so the batch must stay healthy for one whole soak time.
-                self.window = None;
-                if now >= self.step_started + self.limits.soak + self.limits.gate_timeout() {
-                    self.gate_timed_out(now, RollGate::Soak, fault);
-                    return None;
-                }
-                Some(self.wait(now, fault))
-            }
+            Err(fault) if !rolled_back => self.restart_soak(now, fault),
             // After a rollback, any remaining problem is not caused by the change.
             Ok(description) | Err(description) => {
                 self.record_gate_passed(RollGate::Soak, now, description);
@@ -116,6 +102,17 @@ impl RollMachine {
                 None
             }
         }
+    }
+
+    /// Restarts the measurement after a fault, because the batch must stay healthy for one whole soak time. Returns
+    /// `None` if the soak has timed out instead.
+    fn restart_soak(&mut self, now: Duration, fault: String) -> Option<RollDecision> {
+        self.window = None;
+        if now >= self.step_started + self.limits.soak + self.limits.gate_timeout() {
+            self.gate_timed_out(now, RollGate::Soak, fault);
+            return None;
+        }
+        Some(self.wait(now, fault))
     }
 
     /// Counts a healthy observation towards the soak. Returns the window's traffic once the soak is over.
@@ -146,14 +143,28 @@ impl RollMachine {
         self.emit(now, RollEventKind::Finished { took_ms: millis(now.saturating_sub(self.batch_started)) });
         let Some(batch) = self.journal.batch.take() else { return };
         let nodes = batch.names();
+
+        // Only the batch that an earlier run left behind counts as resumed.
         self.resumed = false;
         self.enter(RollStep::Choose, now);
 
         if let Some(rollback_reason) = batch.fault {
+            // This replaces the step just entered, so that no other node gets the change.
             self.finish_run(RollOutcome::TakenBack { nodes, why: rollback_reason });
             return;
         }
         self.journal.left.retain(|node| !nodes.contains(node));
         self.journal.done.extend(nodes);
+    }
+}
+
+/// Returns the progress text for a passed gate. The peer counts exclude the restarted node itself.
+fn describe_passed_gate(gate: RollGate, observation: &ClusterObservation) -> String {
+    match gate {
+        RollGate::Seen => {
+            let responding_peers = observation.answering().count().saturating_sub(1);
+            format!("seen by {responding_peers} of {}", observation.nodes.len().saturating_sub(1))
+        }
+        gate => gate.word().to_owned(),
     }
 }

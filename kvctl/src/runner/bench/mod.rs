@@ -105,12 +105,7 @@ pub(crate) async fn run(
     for connections in &bench.connections {
         plan.connections = *connections;
         let task = session.ui.progress().task(format!("{}, {}", pluralize(connections, "connection"), bench.mix));
-        let usage_before = UsageSnapshot::take(&processes);
-        let client_cpu_before = own_cpu_time();
-        let measured = load::run(&targets, &plan).await;
-        let node_usage = usage_before.spent();
-        let client_cpu = own_cpu_time().saturating_sub(client_cpu_before);
-        let run = BenchRun::new(&plan, &context.endpoints, &measured, &node_usage, client_cpu);
+        let run = measure_run(&targets, &plan, &context.endpoints, &processes).await;
         task.done(&format!("{:.0} operations per second", run.operations_per_second));
         if session.settings.output == OutputMode::Jsonl {
             session.ui.json_line(&run)?;
@@ -119,13 +114,33 @@ pub(crate) async fn run(
     }
 
     if writes_own_keys && !bench.keep_keys {
-        let task = session.ui.progress().task("the keys");
-        match load::clear(&targets, &plan).await {
-            Ok(()) => task.done("removed"),
-            Err(failure) => session.ui.warn(format!("some keys under {} are left: {}", bench.prefix, failure.name())),
-        }
+        delete_keys(session, bench, &targets, &plan).await;
     }
     Ok(BenchOutcome::Runs { context: Box::new(context), seed, runs })
+}
+
+/// Runs the load once, and measures the resources that kvctl and the nodes' local `processes` use meanwhile.
+async fn measure_run(
+    targets: &[LoadTarget],
+    plan: &LoadPlan,
+    endpoints: &[String],
+    processes: &[(String, ProcessRecord)],
+) -> BenchRun {
+    let usage_before = UsageSnapshot::take(processes);
+    let client_cpu_before = own_cpu_time();
+    let measured = load::run(targets, plan).await;
+    let node_usage = usage_before.spent();
+    let client_cpu = own_cpu_time().saturating_sub(client_cpu_before);
+    BenchRun::new(plan, endpoints, &measured, &node_usage, client_cpu)
+}
+
+/// Deletes the benchmark's keys. A failure is only a warning, since the measurements are complete.
+async fn delete_keys(session: &Session, bench: &BenchOptions, targets: &[LoadTarget], plan: &LoadPlan) {
+    let task = session.ui.progress().task("the keys");
+    match load::clear(targets, plan).await {
+        Ok(()) => task.done("removed"),
+        Err(failure) => session.ui.warn(format!("some keys under {} are left: {}", bench.prefix, failure.name())),
+    }
 }
 
 /// Writes every key of the benchmark once, so that reads find a value.

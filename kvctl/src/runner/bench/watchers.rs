@@ -20,6 +20,7 @@ use crate::error::CommandError;
 use crate::provider::local::process::ProcessRecord;
 use crate::session::Session;
 use crate::ui::pluralize;
+use crate::ui::progress::ProgressTask;
 
 /// Interval between writes.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
@@ -59,10 +60,15 @@ pub(crate) struct NodeResourceUsage {
 }
 
 struct WatcherStats {
+    /// The start of the benchmark, from which the written timestamps count.
+    begun: Instant,
+    watchers: usize,
+    /// The number of watchers that are ready to receive changes.
     ready: usize,
     delays: Histogram<u64>,
 }
 
+/// Runs the watchers and the writer concurrently, and deletes the keys after a successful measurement.
 pub(super) async fn run(
     session: &Session,
     bench: &BenchOptions,
@@ -74,13 +80,14 @@ pub(super) async fn run(
     let delays = Histogram::new_with_max(MAX_DELAY_MICROS, HISTOGRAM_DIGITS)
         .map_err(|error| CommandError::failed("cannot create the latency histogram").because(&error))?;
     let begun = clock::monotonic_now();
-    let stats = RefCell::new(WatcherStats { ready: 0, delays });
+    let stats = RefCell::new(WatcherStats { begun, watchers, ready: 0, delays });
 
     let with_current_values = true;
     // The watchers prefer different endpoints, which spreads them over the nodes.
     let watches = (0..watchers).map(|number| client.preferring(number).watch(prefix.as_bytes(), with_current_values));
     let listening = future::try_join_all(watches.map(|watching| record_watch_delays(watching, &stats, begun)));
-    let writing = Box::pin(write_and_measure(session, bench, (&client, &prefix), processes, (watchers, begun), &stats));
+    let writing = Box::pin(write_and_measure(session, bench, &client, &prefix, processes, &stats));
+
     // The watchers never end by themselves, so finishing before the writer is a failure.
     let report = match future::select(Box::pin(listening), writing).await {
         Either::Left((Err(error), _)) => return Err(error.into()),
@@ -127,32 +134,19 @@ fn micros_since(begun: Instant) -> u64 {
 async fn write_and_measure(
     session: &Session,
     bench: &BenchOptions,
-    (client, prefix): (&Client, &str),
+    client: &Client,
+    prefix: &str,
     processes: &[(String, ProcessRecord)],
-    (watchers, begun): (usize, Instant),
     stats: &RefCell<WatcherStats>,
 ) -> Result<WatchBenchReport, CommandError> {
+    let WatcherStats { begun, watchers, .. } = *stats.borrow();
     let task = session.ui.progress().task(pluralize(watchers, "watcher"));
-    while stats.borrow().ready < watchers {
-        if clock::monotonic_now().duration_since(begun) >= START_TIMEOUT {
-            let ready = stats.borrow().ready;
-            return Err(CommandError::failed(format!("only {ready} of {watchers} watches have started")));
-        }
-        clock::sleep(WRITE_INTERVAL).await;
-    }
-    task.done(&format!("started in {:.1} s", clock::monotonic_now().duration_since(begun).as_secs_f64()));
+    await_watchers(&task, stats).await?;
 
     let usage_before = UsageSnapshot::take(processes);
     let client_cpu_before = own_cpu_time();
     let writes_began = clock::monotonic_now();
-    let mut changes = 0;
-    while clock::monotonic_now().duration_since(writes_began) < bench.duration {
-        let key = format!("{prefix}{}", changes % KEY_COUNT);
-        let value = micros_since(begun).to_string();
-        client.put(key.as_bytes(), value.into(), &PutOptions::default()).await?;
-        changes += 1;
-        clock::sleep(WRITE_INTERVAL).await;
-    }
+    let changes = write_timestamps(client, prefix, begun, writes_began, bench.duration).await?;
 
     let seconds = clock::monotonic_now().duration_since(writes_began).as_secs_f64();
     let client_cores = own_cpu_time().saturating_sub(client_cpu_before).as_secs_f64() / seconds;
@@ -178,4 +172,37 @@ async fn write_and_measure(
         client_cores,
         nodes,
     })
+}
+
+/// Waits until every watcher is ready to receive changes.
+async fn await_watchers(task: &ProgressTask, stats: &RefCell<WatcherStats>) -> Result<(), CommandError> {
+    let WatcherStats { begun, watchers, .. } = *stats.borrow();
+    while stats.borrow().ready < watchers {
+        if clock::monotonic_now().duration_since(begun) >= START_TIMEOUT {
+            let ready = stats.borrow().ready;
+            return Err(CommandError::failed(format!("only {ready} of {watchers} watches have started")));
+        }
+        clock::sleep(WRITE_INTERVAL).await;
+    }
+    task.done(&format!("started in {:.1} s", clock::monotonic_now().duration_since(begun).as_secs_f64()));
+    Ok(())
+}
+
+/// Writes the microseconds since `time_origin` to the keys in turn, for `duration`. Returns the number of writes.
+async fn write_timestamps(
+    client: &Client,
+    prefix: &str,
+    time_origin: Instant,
+    writes_began: Instant,
+    duration: Duration,
+) -> Result<u32, CommandError> {
+    let mut changes = 0;
+    while clock::monotonic_now().duration_since(writes_began) < duration {
+        let key = format!("{prefix}{}", changes % KEY_COUNT);
+        let value = micros_since(time_origin).to_string();
+        client.put(key.as_bytes(), value.into(), &PutOptions::default()).await?;
+        changes += 1;
+        clock::sleep(WRITE_INTERVAL).await;
+    }
+    Ok(changes)
 }

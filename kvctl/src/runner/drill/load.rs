@@ -158,13 +158,14 @@ impl DrillClient<'_> {
         self.models[key].has_lost_write = true;
     }
 
-    /// Sends one request and records its sample. Returns the value read, if any.
+    /// Sends one request and records its sample. Returns the number that the response holds, or `None` if it holds no
+    /// number or the key is missing.
     async fn exchange(&mut self, method: Method, key: usize, body: Bytes) -> Result<Option<u64>, LoadFailure> {
         let path = format!("/v1/kv/{KEY_PREFIX}/{}/{key}", self.number);
         let begun = self.load.elapsed();
         let is_write = method == Method::PUT;
         let response = self.client.exchange(method, &path, body).await;
-        let at = self.load.elapsed();
+        let ended = self.load.elapsed();
 
         let result = match response {
             Ok((status, body)) if status.is_success() => {
@@ -180,11 +181,16 @@ impl DrillClient<'_> {
             LoadFailure::Status(504) if is_write => UNCONFIRMED_WRITE.to_owned(),
             other => other.name(),
         });
+        self.record_sample(begun, ended, failure);
+        result
+    }
+
+    /// Records this client's latest request. Both times count from the start of the load.
+    fn record_sample(&self, begun: Duration, ended: Duration, failure: Option<String>) {
         let target_index = self.client.through();
         let used_faulted_node = self.load.is_target_faulted.get(target_index).copied().unwrap_or(false);
-        let sample = RequestSample { at, took: at.saturating_sub(begun), hit: used_faulted_node, failure };
+        let sample = RequestSample { at: ended, took: ended.saturating_sub(begun), hit: used_faulted_node, failure };
         self.load.samples.borrow_mut().push(sample);
-        result
     }
 }
 

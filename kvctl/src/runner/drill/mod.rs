@@ -82,8 +82,16 @@ pub(crate) struct DrillResult {
     pub(crate) pause: Option<PauseReport>,
 }
 
-/// Whether a node matches a zone or node name.
-type NodeMatcher = fn(&TopologyNode, &str) -> bool;
+/// A way to read a drill's target: as the name of a zone or of a node.
+struct DrillTargetKind {
+    noun: &'static str,
+    is_match: fn(&TopologyNode, &str) -> bool,
+}
+
+const ZONE_TARGET: DrillTargetKind =
+    DrillTargetKind { noun: "zone", is_match: |node, zone| node.zone.as_str() == zone };
+const NODE_TARGET: DrillTargetKind =
+    DrillTargetKind { noun: "node", is_match: |node, name| node.name.as_str() == name };
 
 /// The fault to inject and the nodes that it affects.
 pub(crate) struct DrillPlan<'a> {
@@ -101,7 +109,7 @@ pub(crate) struct DrillEndpoints {
     is_affected: Vec<bool>,
 }
 
-/// Runs a drill with any provider.
+/// Checks that the drill is safe, then injects the fault under the lease while clients send requests, and rates it.
 pub(crate) async fn run(
     session: &Session,
     injector: &impl FaultInjector,
@@ -115,16 +123,7 @@ pub(crate) async fn run(
 
     // From here on, Ctrl-C only requests a stop, so that the nodes are still repaired.
     session.interruption.end_orderly();
-    let id = format!("drill-{}", clock::wall_micros());
-    let lease = OperatorLease { id, holder: format!("kvctl drill (pid {})", std::process::id()) };
-    // The lease must cover the fault, the normal traffic before and after it, and the wait for recovery.
-    let lease_duration = plan.drill.fault_duration + 2 * plan.drill.margin + plan.drill.timeout;
-    let granted = injector.lease(&lease, lease_duration).await;
-    let lease_basis =
-        granted.map_err(|refused| CommandError::new(Exit::Refused, refused.to_string()).hint("nothing was changed"))?;
-    if let Some(warning) = lease_basis.warning() {
-        session.ui.warn(warning);
-    }
+    let lease = acquire_lease(session, injector, plan.drill).await?;
 
     let load = DrillWorkload::new(clients.targets, clients.is_affected);
     let injection = async {
@@ -134,7 +133,7 @@ pub(crate) async fn run(
     };
     let traffic = async {
         match plan.fault {
-            // A pause is evaluated from its own samples below, so its count of lost writes is unused.
+            // A pause is evaluated from its own samples, so its count of lost writes is unused.
             DrillFault::Pause => (0, Some(load.run_for_pause(plan.drill.connections).await)),
             DrillFault::Crash | DrillFault::Cut => (load.run(plan.drill.connections).await, None),
         }
@@ -144,24 +143,48 @@ pub(crate) async fn run(
     injector.release(&lease).await;
     let (timeline, fault_description) = injection_result?;
 
-    let phases = DrillPhases::of(load.take_samples(), &timeline);
     let pause = pause_samples.map(|samples| samples.report_since(timeline.broken));
+    let result = build_result(plan, &load, timeline, fault_description, lost_writes, pause);
+    Ok(DrillOutcome::Done(Box::new(result)))
+}
+
+/// Takes the lease that excludes other operators for the whole drill.
+async fn acquire_lease(
+    session: &Session,
+    injector: &impl FaultInjector,
+    drill: &DrillOptions,
+) -> Result<OperatorLease, CommandError> {
+    let id = format!("drill-{}", clock::wall_micros());
+    let lease = OperatorLease { id, holder: format!("kvctl drill (pid {})", std::process::id()) };
+
+    // The lease must cover the fault, the normal traffic before and after it, and the wait for recovery.
+    let lease_duration = drill.fault_duration + 2 * drill.margin + drill.timeout;
+    let granted = injector.lease(&lease, lease_duration).await;
+    let lease_basis =
+        granted.map_err(|refused| CommandError::new(Exit::Refused, refused.to_string()).hint("nothing was changed"))?;
+    if let Some(warning) = lease_basis.warning() {
+        session.ui.warn(warning);
+    }
+    Ok(lease)
+}
+
+/// Rates a pause drill by its `pause` report, and any other drill by its requests and lost writes.
+fn build_result(
+    plan: &DrillPlan<'_>,
+    load: &DrillWorkload,
+    timeline: DrillTimeline,
+    fault_description: String,
+    lost_writes: usize,
+    pause: Option<PauseReport>,
+) -> DrillResult {
+    let phases = DrillPhases::of(load.take_samples(), &timeline);
     let (verdict, reasons) = match &pause {
         Some(pause) => pause.evaluate(timeline.in_sync.is_some()),
         None => evaluate(&phases, &timeline, lost_writes, plan.drill.connections),
     };
     let what = plan.what.clone();
     let nodes = plan.nodes.clone();
-    Ok(DrillOutcome::Done(Box::new(DrillResult {
-        what,
-        nodes,
-        done: fault_description,
-        phases,
-        moments: timeline,
-        verdict,
-        reasons,
-        pause,
-    })))
+    DrillResult { what, nodes, done: fault_description, phases, moments: timeline, verdict, reasons, pause }
 }
 
 impl<'a> DrillPlan<'a> {
@@ -179,29 +202,8 @@ impl<'a> DrillPlan<'a> {
             return Err(CommandError::usage(format!("--connections must be from 1 to {MAX_CONNECTIONS}")));
         }
 
-        // The scenario decides whether the target names a zone, a node, or either. It defaults to the last node or
-        // its zone.
-        let last_node = topology.nodes().last().expect("invariant: a topology has nodes");
-        let by_zone: (&str, NodeMatcher) = ("zone", |node, target| node.zone.as_str() == target);
-        let by_name: (&str, NodeMatcher) = ("node", |node, target| node.name.as_str() == target);
-        let (default_target, target_kinds) = match drill.scenario {
-            DrillScenario::ZoneLoss => (last_node.zone.as_str(), vec![by_zone]),
-            DrillScenario::NodeLoss | DrillScenario::Pause => (last_node.name.as_str(), vec![by_name]),
-            DrillScenario::Partition => (last_node.zone.as_str(), vec![by_zone, by_name]),
-        };
-
-        let target = drill.target.as_deref().unwrap_or(default_target);
-        for (kind, is_match) in &target_kinds {
-            let nodes = topology.nodes().iter().filter(|node| is_match(node, target));
-            let nodes: Vec<NodeName> = nodes.map(|node| node.name.clone()).collect();
-            if !nodes.is_empty() {
-                return Ok(Self { drill, fault, what: format!("{fault_name} of {kind} {target}"), nodes });
-            }
-        }
-
-        let kind_names: Vec<&str> = target_kinds.iter().map(|(kind, _)| *kind).collect();
-        let message = format!("there is no {} {target} in cluster {}", kind_names.join(" or "), topology.cluster());
-        Err(CommandError::usage(message).hint("see: kvctl node list"))
+        let (target, nodes) = resolve_target(drill, topology)?;
+        Ok(Self { drill, fault, what: format!("{fault_name} of {target}"), nodes })
     }
 
     /// Returns each node's endpoint with the cluster's credentials, and whether the fault affects it.
@@ -214,7 +216,31 @@ impl<'a> DrillPlan<'a> {
     }
 }
 
-/// Refuses a drill if the cluster is unhealthy, or if it would cause an outage that was not accepted.
+/// Returns a description of the target, such as `zone c`, and its nodes. The default is the last node or its zone.
+fn resolve_target(drill: &DrillOptions, topology: &Topology) -> Result<(String, Vec<NodeName>), CommandError> {
+    let last_node = topology.nodes().last().expect("invariant: a topology has nodes");
+    let (default_target, accepted_kinds) = match drill.scenario {
+        DrillScenario::ZoneLoss => (last_node.zone.as_str(), vec![ZONE_TARGET]),
+        DrillScenario::NodeLoss | DrillScenario::Pause => (last_node.name.as_str(), vec![NODE_TARGET]),
+        DrillScenario::Partition => (last_node.zone.as_str(), vec![ZONE_TARGET, NODE_TARGET]),
+    };
+    let target = drill.target.as_deref().unwrap_or(default_target);
+
+    for DrillTargetKind { noun, is_match } in &accepted_kinds {
+        let matching = topology.nodes().iter().filter(|node| is_match(node, target));
+        let nodes: Vec<NodeName> = matching.map(|node| node.name.clone()).collect();
+        if !nodes.is_empty() {
+            return Ok((format!("{noun} {target}"), nodes));
+        }
+    }
+
+    let nouns: Vec<&str> = accepted_kinds.iter().map(|kind| kind.noun).collect();
+    let message = format!("there is no {} {target} in cluster {}", nouns.join(" or "), topology.cluster());
+    Err(CommandError::usage(message).hint("see: kvctl node list"))
+}
+
+/// Refuses a drill if the cluster is unhealthy, or if it would cause an outage that was not accepted. Transient
+/// problems get a short time to clear first.
 async fn refuse_unsafe(injector: &impl FaultInjector, plan: &DrillPlan<'_>) -> Result<(), CommandError> {
     let limits = RollLimits::default();
     let consent = SafetyExceptions { outage: plan.drill.accept_outage, ..SafetyExceptions::default() };
@@ -233,17 +259,21 @@ async fn refuse_unsafe(injector: &impl FaultInjector, plan: &DrillPlan<'_>) -> R
 
         let is_worth_waiting = reasons.iter().all(UnsafeReason::is_transient) && clock::monotonic_now() < deadline;
         if !is_worth_waiting {
-            let lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
-            let message = format!("{} cannot be simulated safely now: {}", plan.what, lines.join("\n"));
-            let hint = if reasons.iter().all(is_outage) {
-                "nothing was changed; to run the drill despite the outage: --accept-outage"
-            } else {
-                "nothing was changed; a drill needs a healthy cluster: kvctl cluster status"
-            };
-            return Err(CommandError::new(Exit::Refused, message).hint(hint));
+            return Err(refusal_error(plan, &reasons));
         }
         clock::sleep(POLL_INTERVAL).await;
     }
+}
+
+fn refusal_error(plan: &DrillPlan<'_>, reasons: &[UnsafeReason]) -> CommandError {
+    let lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
+    let message = format!("{} cannot be simulated safely now: {}", plan.what, lines.join("\n"));
+    let hint = if reasons.iter().all(is_outage) {
+        "nothing was changed; to run the drill despite the outage: --accept-outage"
+    } else {
+        "nothing was changed; a drill needs a healthy cluster: kvctl cluster status"
+    };
+    CommandError::new(Exit::Refused, message).hint(hint)
 }
 
 /// Whether `--accept-outage` overrides this reason to refuse a drill.

@@ -126,15 +126,17 @@ impl<D: RollDriver> Roll<'_, D> {
         Ok(RollJournal::new(journal_file::new_id()?, journal_file::now_rfc3339(), change, options, nodes))
     }
 
-    /// Returns the selected nodes in restart order.
+    /// Returns the nodes that the options select by name or zone, in restart order. No selection means all nodes.
     fn selected_nodes(&self, observation: &ClusterObservation) -> Result<Vec<NodeName>, CommandError> {
         let RollOptions { nodes, zones, .. } = self.options;
         let known = self.driver.nodes();
         let zone_of = |node: &NodeName| observation.zone(node);
+        let is_known_zone = |zone| known.iter().any(|node| zone_of(node) == Some(zone));
+
         if let Some(node) = nodes.iter().find(|node| !known.contains(node)) {
             return Err(CommandError::usage(format!("there is no node {node}")).hint("see: kvctl node list"));
         }
-        if let Some(zone) = zones.iter().find(|zone| !known.iter().any(|node| zone_of(node) == Some(*zone))) {
+        if let Some(zone) = zones.iter().find(|zone| !is_known_zone(*zone)) {
             return Err(CommandError::usage(format!("there is no zone {zone}")).hint("see: kvctl node list"));
         }
 

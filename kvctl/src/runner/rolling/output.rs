@@ -108,20 +108,12 @@ pub(crate) fn print_result(
     Ok(exit)
 }
 
+/// Returns the text that follows the verdict: what happened, how far the roll got, and what to do next.
 fn render_result(journal: &RollJournal, tally: &RollRunSummary, outcome: &RollOutcome, seconds: f64) -> String {
     let done = journal.done.len();
     let total = journal.done.len() + journal.left.len();
     let lines = match outcome {
-        RollOutcome::Done => {
-            let done_nodes = pluralize(done, "node");
-            let failed_probes = pluralize(tally.failed_probes, "failed probe");
-            let slowest = tally.slowest.as_ref().map(|(nodes, gate, took)| {
-                let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-                format!("; slowest: {} {} ({:.1} s)", names.join(" "), gate.word(), took.as_secs_f64())
-            });
-            let slowest = slowest.unwrap_or_default();
-            vec![format!("{done_nodes} in {seconds:.0} s; {failed_probes}{slowest}")]
-        }
+        RollOutcome::Done => vec![success_summary(done, tally, seconds)],
         RollOutcome::Abandoned => vec![format!("{done} of {total} nodes were restarted; no node is left drained")],
         RollOutcome::Refused { reasons } => refusal_lines(reasons),
         RollOutcome::NoLease { why } if journal.is_untouched() => vec![why.clone(), "nothing was changed".to_owned()],
@@ -143,6 +135,18 @@ fn render_result(journal: &RollJournal, tally: &RollRunSummary, outcome: &RollOu
     };
 
     lines.join("\n").replace('\n', INDENTED_NEWLINE)
+}
+
+/// Summarizes a completed roll of `done` nodes, including the step that took longest.
+fn success_summary(done: usize, tally: &RollRunSummary, seconds: f64) -> String {
+    let done_nodes = pluralize(done, "node");
+    let failed_probes = pluralize(tally.failed_probes, "failed probe");
+    let slowest = tally.slowest.as_ref().map(|(nodes, gate, took)| {
+        let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+        format!("; slowest: {} {} ({:.1} s)", names.join(" "), gate.word(), took.as_secs_f64())
+    });
+    let slowest = slowest.unwrap_or_default();
+    format!("{done_nodes} in {seconds:.0} s; {failed_probes}{slowest}")
 }
 
 /// Returns the reasons for a refusal, followed by their distinct remedies.
@@ -214,11 +218,12 @@ fn batch_table(observation: &ClusterObservation, batches: &[QuorumImpact]) -> St
         nodes => nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
     };
     let row = |(index, batch): (usize, &QuorumImpact)| {
-        let zone =
-            batch.nodes.first().and_then(|node| observation.zone(node)).map(ToString::to_string).unwrap_or_default();
-        let left = format!("{} of {}", batch.left.len(), batch.of);
+        // A batch never spans zones.
+        let zone = batch.nodes.first().and_then(|node| observation.zone(node));
+        let zone = zone.map(ToString::to_string).unwrap_or_default();
+        let replicas_left = format!("{} of {}", batch.left.len(), batch.of);
         let partitions = batch.partitions.to_string();
-        [(index + 1).to_string(), names(&batch.nodes), zone, partitions, left, names(&batch.left)]
+        [(index + 1).to_string(), names(&batch.nodes), zone, partitions, replicas_left, names(&batch.left)]
     };
     let rows: Vec<[String; 6]> = batches.iter().enumerate().map(row).collect();
     draw_table(["order", "nodes", "zone", "partitions", "replicas left", "worst partition"], &rows)

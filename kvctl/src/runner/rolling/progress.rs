@@ -60,19 +60,11 @@ impl<'a> RollDisplay<'a> {
         self.session.ui.is_short(Stream::Stderr)
     }
 
+    /// Applies an event to the progress line, and redraws it.
     fn show(&mut self, event: RollEvent) {
         match event.news {
             RollEventKind::Measured { .. } => {}
-            RollEventKind::Taken { canary } => {
-                // A batch has started. The first one also completes the line of the preflight check.
-                if let Some(summary) = self.preflight.take()
-                    && let Some(task) = &self.task
-                {
-                    task.done(&summary);
-                }
-                let canary = if canary { " (canary)" } else { "" };
-                self.begin(format!("{}{canary}", format_node_names(&event.nodes)));
-            }
+            RollEventKind::Taken { canary } => self.begin_batch(&event.nodes, canary),
             RollEventKind::Waiting { what } => {
                 // Between batches no line is open, so the wait gets one of its own.
                 let progress = &self.progress;
@@ -82,12 +74,7 @@ impl<'a> RollDisplay<'a> {
             RollEventKind::Passed { .. } if self.hides_passed_gates() => self.waiting.clear(),
             RollEventKind::Passed { what, took_ms, .. } => {
                 self.waiting.clear();
-                let seconds = if took_ms < MIN_SHOWN_DURATION_MS {
-                    String::new()
-                } else {
-                    format!(" {}", format_seconds(took_ms))
-                };
-                self.passed.push(format!("{what}{seconds}"));
+                self.passed.push(passed_gate_text(what, took_ms));
             }
             RollEventKind::TakingBack { why } => {
                 if let Some(task) = &self.task {
@@ -95,17 +82,30 @@ impl<'a> RollDisplay<'a> {
                 }
                 self.begin(format!("rolling back {}", format_node_names(&event.nodes)));
             }
-            RollEventKind::Finished { took_ms } => {
-                if let Some(task) = self.task.take() {
-                    let gates =
-                        if self.hides_passed_gates() { "back in service".to_owned() } else { self.passed.join("  ") };
-                    task.done(&format!("{gates}  ({})", format_seconds(took_ms)));
-                }
-                self.passed.clear();
-            }
+            RollEventKind::Finished { took_ms } => self.finish_batch(took_ms),
         }
 
         self.tick();
+    }
+
+    /// Opens a batch's line. The first batch also completes the line of the preflight check.
+    fn begin_batch(&mut self, nodes: &[NodeName], is_canary: bool) {
+        if let Some(summary) = self.preflight.take()
+            && let Some(task) = &self.task
+        {
+            task.done(&summary);
+        }
+        let canary = if is_canary { " (canary)" } else { "" };
+        self.begin(format!("{}{canary}", format_node_names(nodes)));
+    }
+
+    /// Completes the batch's line.
+    fn finish_batch(&mut self, took_ms: u64) {
+        if let Some(task) = self.task.take() {
+            let gates = if self.hides_passed_gates() { "back in service".to_owned() } else { self.passed.join("  ") };
+            task.done(&format!("{gates}  ({})", format_seconds(took_ms)));
+        }
+        self.passed.clear();
     }
 
     fn begin(&mut self, label: String) {
@@ -113,6 +113,10 @@ impl<'a> RollDisplay<'a> {
         self.passed.clear();
         self.waiting.clear();
     }
+}
+
+fn passed_gate_text(description: String, took_ms: u64) -> String {
+    if took_ms < MIN_SHOWN_DURATION_MS { description } else { format!("{description} {}", format_seconds(took_ms)) }
 }
 
 fn format_node_names(nodes: &[NodeName]) -> String {
