@@ -4,6 +4,7 @@
 
 use std::time::Instant;
 
+use infra::plan::Plan;
 use kvnode_runtime::clock;
 
 use super::account::binaries;
@@ -42,7 +43,7 @@ pub(super) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
 
 /// Checks and confirms the change, records it under the lock, and applies it. A failure warns of what keeps running.
 async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOptions) -> Result<Exit, CommandError> {
-    let AwsCommand { session, target, transaction } = command;
+    let AwsCommand { session, target, .. } = command;
     let began = clock::monotonic_now();
     let connected = engine.connection();
 
@@ -67,22 +68,11 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
         return warn_of_cost_on_failure(command, connected, finish_unchanged.await).await;
     };
 
-    // Record the intent before the first change, so that another machine can resume.
-    transaction.lock().await?;
-    lost_data::mark_if_new(target, before)?;
-    pending.nodes.begin()?;
-    target.save_state_before_change(session, &connected.caller, connected.engine)?;
-    transaction.record_up(connected, pending.state.shares_secrets).await?;
+    lock_and_record_intent(command, connected, &pending).await?;
 
     let apply_and_finish = async {
         job_change.stop_disabled(command, connected).await;
-        boots.retry_failed(before, &pending.failed_boots).await?;
-        let stages = Box::pin(pending.nodes.apply_stages(command, engine, &boots)).await?;
-        let remaining = Box::pin(engine.apply(&plan, stages, &boots)).await?;
-        // `end` deletes the saved progress of the node change, which the next `up` needs for pending deletions.
-        if stages != StagesOutcome::DeletionsPending {
-            pending.nodes.end()?;
-        }
+        let remaining = apply_change(command, engine, &pending, &plan, &boots).await?;
 
         let summary = Box::pin(finish(command, engine, &boots, began, DURING_UP)).await?;
         engine.report(&summary, Some(&plan), &remaining)
@@ -90,6 +80,40 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     warn_of_cost_on_failure(command, connected, apply_and_finish.await).await
 }
 
+/// Retries failed boots, applies the stages of the node change, and then `plan`. Returns what remains to be changed.
+async fn apply_change<E: Engine>(
+    command: AwsCommand<'_>,
+    engine: &E,
+    pending: &PendingChange<'_>,
+    plan: &E::Confirmed,
+    boots: &BootMonitor<'_>,
+) -> Result<Plan, CommandError> {
+    boots.retry_failed(&pending.resources.observed, &pending.failed_boots).await?;
+    let stages = Box::pin(pending.nodes.apply_stages(command, engine, boots)).await?;
+    let remaining = Box::pin(engine.apply(plan, stages, boots)).await?;
+
+    // `end` deletes the saved progress of the node change, which the next `up` needs for pending deletions.
+    if stages != StagesOutcome::DeletionsPending {
+        pending.nodes.end()?;
+    }
+    Ok(remaining)
+}
+
+/// Takes the lock and records the pending change before it begins, so that another machine can resume it.
+async fn lock_and_record_intent(
+    command: AwsCommand<'_>,
+    connected: &AwsConnection,
+    pending: &PendingChange<'_>,
+) -> Result<(), CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    transaction.lock().await?;
+    lost_data::mark_if_new(target, &pending.resources.observed)?;
+    pending.nodes.begin()?;
+    target.save_state_before_change(session, &connected.caller, connected.engine)?;
+    transaction.record_up(connected, pending.state.shares_secrets).await
+}
+
+/// Returns `result` unchanged. If it is an error, this first warns of the resources that keep running and their cost.
 async fn warn_of_cost_on_failure(
     command: AwsCommand<'_>,
     connected: &AwsConnection,

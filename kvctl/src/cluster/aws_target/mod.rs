@@ -6,7 +6,7 @@
 pub(super) mod state_dirs;
 
 use infra::desired::{self, DesiredInputs, operator_policy};
-use infra::network::{Network, NetworkSpec};
+use infra::network::{ExistingResources, Network, NetworkSpec};
 use infra::spec::Specification;
 use infra::topology::{ClusterName, NodeName};
 use serde_json::{Map, json};
@@ -71,20 +71,32 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Aws
         draft.prometheus = Some(file.resolve_path(path).display().to_string());
     }
 
-    // A cluster with a saved specification keeps its addresses and node settings. A new cluster has none to read.
+    // A failed read is ignored, because a new cluster has no saved specification.
     let mut existing = network.existing().clone();
     if let Ok(saved) = read_network(&saved_spec_file(&state_entry.dir)) {
-        existing.keep_addresses(&mut draft, &saved);
-        // An old file that does not mention protection must not turn it off.
-        draft.deletion_protection = draft.deletion_protection.or(saved.draft().deletion_protection);
-        let settings = read_bounded(&state_entry.dir.root().join(NODE_SETTINGS_FILE), MAX_SETTINGS_BYTES)?;
-        draft.node_settings = String::from_utf8_lossy(&settings.unwrap_or_default()).into_owned();
+        inherit_saved_settings(&mut draft, &mut existing, &saved, &state_entry.dir)?;
     }
 
     let network = Network::parse_with(draft, existing).map_err(|problems| invalid_spec_error(&problems))?;
     let name: ClusterName = network.cluster().parse().expect("invariant: a network's cluster is a cluster name");
     session.ui.caller.set_cluster(&state_entry.label);
     Ok(AwsTarget { dir: state_entry.dir.clone(), pinned: state_entry.pinned.clone(), name, network, state_entry })
+}
+
+/// Carries over the addresses and the deletion protection from `saved`, and the node settings from `dir`.
+fn inherit_saved_settings(
+    draft: &mut NetworkSpec,
+    existing: &mut ExistingResources,
+    saved: &Network,
+    dir: &ClusterDir,
+) -> Result<(), CommandError> {
+    existing.keep_addresses(draft, saved);
+    // An old file that does not mention protection must not turn it off.
+    draft.deletion_protection = draft.deletion_protection.or(saved.draft().deletion_protection);
+
+    let settings = read_bounded(&dir.root().join(NODE_SETTINGS_FILE), MAX_SETTINGS_BYTES)?;
+    draft.node_settings = String::from_utf8_lossy(&settings.unwrap_or_default()).into_owned();
+    Ok(())
 }
 
 /// Returns the cluster's saved network and its directory. Only the default cluster needs no saved specification.

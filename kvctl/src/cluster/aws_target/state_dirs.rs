@@ -94,8 +94,8 @@ impl AwsClusterDirs {
     /// Returns the directory that matches a network's name, region and account (if set), or else a new one.
     ///
     /// # Errors
-    /// Several directories match, and the command names none of them.
-    pub(crate) fn for_network(&self, network: &Network, named: Option<&str>) -> Result<AwsClusterDir, CommandError> {
+    /// Several directories match, and `label`, the directory that the command names, is none of them.
+    pub(crate) fn for_network(&self, network: &Network, label: Option<&str>) -> Result<AwsClusterDir, CommandError> {
         let cluster = network_cluster_name(network);
         let region = network.region();
         let account = network.draft().account.as_deref();
@@ -105,7 +105,7 @@ impl AwsClusterDirs {
             [] => Ok(self.allocate(&cluster, region, account)),
             [entry] => Ok(entry.clone()),
             _ => {
-                let chosen = candidates.iter().copied().find(|entry| Some(entry.label.as_str()) == named);
+                let chosen = candidates.iter().copied().find(|entry| Some(entry.label.as_str()) == label);
                 chosen.cloned().ok_or_else(|| {
                     ambiguous_name_error(&cluster, &candidates)
                         .hint("choose one with `account` in cluster.yaml, or give its name on the command line")
@@ -156,15 +156,8 @@ fn load_entry(parent: &Path, label: &str, contexts: &Contexts) -> Result<Option<
     let name = label.split('.').next().unwrap_or_default();
     let Ok(cluster) = name.parse::<ClusterName>() else { return Ok(None) };
     let dir = ClusterDir::with_dir_name(parent, label, &cluster);
-    let path = dir.root().join(LOCATION_FILE);
-    let (pinned, is_legacy) = match read_bounded(&path, MAX_LOCATION_BYTES)? {
-        Some(bytes) => {
-            let location: SavedLocation = serde_json::from_slice(&bytes).map_err(|error| {
-                CommandError::failed(format!("{} cannot be read", path.display()))
-                    .because(&error)
-                    .hint("move the file away; the next cluster up recreates it")
-            })?;
-            let SavedLocation { account, region, engine, common: is_legacy } = location;
+    let (pinned, is_legacy) = match read_location_file(&dir)? {
+        Some(SavedLocation { account, region, engine, common: is_legacy }) => {
             (Some(AwsLocation { account, region, engine }), is_legacy)
         }
         // A legacy directory, from kvctl 0.1, has no such file. Only its context records the account and region.
@@ -179,6 +172,18 @@ fn load_entry(parent: &Path, label: &str, contexts: &Contexts) -> Result<Option<
     let region_from_spec = || read_network(&spec_file).ok().map(|network| network.region().to_owned());
     let region = pinned.as_ref().map(|location| location.region.clone()).or_else(region_from_spec);
     Ok(Some(AwsClusterDir { label: label.to_owned(), dir, pinned, region, is_legacy, legacy_dir: None }))
+}
+
+/// Reads the directory's `place.json`, if it has one.
+fn read_location_file(dir: &ClusterDir) -> Result<Option<SavedLocation>, CommandError> {
+    let path = dir.root().join(LOCATION_FILE);
+    let Some(bytes) = read_bounded(&path, MAX_LOCATION_BYTES)? else { return Ok(None) };
+    let location: SavedLocation = serde_json::from_slice(&bytes).map_err(|error| {
+        CommandError::failed(format!("{} cannot be read", path.display()))
+            .because(&error)
+            .hint("move the file away; the next cluster up recreates it")
+    })?;
+    Ok(Some(location))
 }
 
 fn network_cluster_name(network: &Network) -> ClusterName {

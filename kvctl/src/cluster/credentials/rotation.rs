@@ -7,17 +7,19 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use infra::topology::Topology;
 use kvclient::Client;
-use kvnode_api::tokens::{Entry, MAX_NAME, MAX_TOKENS, PREVIOUS_SUFFIX, Terms, Token, TokenHash};
+use kvnode_api::tokens::{Entry, MAX_NAME, MAX_TOKENS, PREVIOUS_SUFFIX, Role, Terms, Token, TokenHash};
 use kvnode_runtime::clock;
 
 use super::tokens::{RevealToken, deliver_revocation, describe_reload, find_generations};
-use crate::cluster::dispatch::{ClusterHandle, SyncedCluster, Target};
+use crate::cluster::dispatch::{ClusterHandle, CredentialChange, SyncedCluster, Target};
 use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::observe::{self, NodeClients};
 use crate::session::Session;
+use crate::state::ClusterDir;
 use crate::state::secrets::{self, ADMIN_TOKEN};
 
 /// Timeout for running nodes to load a new token. They only read a small file.
@@ -68,6 +70,42 @@ async fn rotate(
     let dir = cluster.dir();
     let name = rotation.name.as_deref().unwrap_or(ADMIN_TOKEN);
     let _lock = dir.lock()?;
+    let (entries, role, token) = prepare_rotation(session, cluster, name, rotation)?;
+    if rotation.dry_run {
+        return session.ui.line(format!("would create a new token with role {role} for {name}"));
+    }
+
+    let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
+    secrets::write_tokens(dir, &entries)?;
+    if name == ADMIN_TOKEN {
+        switch_admin_token(session, cluster, &change, &token).await?;
+    } else {
+        // Show the token before the delivery, which can fail, because it is not stored anywhere.
+        reveal(name, role, &token)?;
+        let still_valid =
+            format!("the old token is still valid; to end it: kvctl token revoke {name}{PREVIOUS_SUFFIX}");
+        let running = change.reload_nodes(session).await.map_err(|error| error.hint(still_valid))?;
+        session.ui.note(format!("the token is shown only once; {}", describe_reload(&running, "tokens")));
+    }
+
+    let previous_name = format!("{name}{PREVIOUS_SUFFIX}");
+    if !rotation.revoke_old {
+        session.ui.note(format!("the old token works until you revoke it: kvctl token revoke {previous_name}"));
+        return Ok(());
+    }
+
+    await_token_loaded(cluster, &token, &format!("kvctl token revoke {previous_name}")).await?;
+    revoke_previous(session, cluster, entries, &previous_name).await
+}
+
+/// Creates the new token of `name`, and returns the updated token list, the role and the token. Nothing is saved.
+fn prepare_rotation(
+    session: &Session,
+    cluster: &SyncedCluster<'_>,
+    name: &str,
+    rotation: &TokenRotation,
+) -> Result<(Vec<Entry>, Role, Token), CommandError> {
+    let dir = cluster.dir();
     let kvctl_token = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
     let mut entries = secrets::read_tokens(dir)?;
     let current = entries.iter().find(|entry| entry.owner() == name).map(|entry| (entry.role, entry.terms()));
@@ -87,37 +125,24 @@ async fn rotate(
     {
         session.ui.note(format!("the new token expires when the old one does, at {at}; --expires sets another time"));
     }
-    if rotation.dry_run {
-        return session.ui.line(format!("would create a new token with role {role} for {name}"));
-    }
+    Ok((entries, role, token))
+}
 
-    let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
-    secrets::write_tokens(dir, &entries)?;
-    if name == ADMIN_TOKEN {
-        let reload_note = describe_reload(&change.reload_nodes(session).await?, "tokens");
-        // kvctl switches only once the nodes accept the new token, or it would lock itself out.
-        await_token_loaded(cluster, &token, "kvctl token rotate").await?;
-        secrets::write_admin_token(dir, &token)?;
-        session.ui.note(format!(
-            "{reload_note}; kvctl now uses the new token; copy its file to any other machine that needs it"
-        ));
-    } else {
-        // Show the token before the delivery, which can fail, because it is not stored anywhere.
-        reveal(name, role, &token)?;
-        let still_valid =
-            format!("the old token is still valid; to end it: kvctl token revoke {name}{PREVIOUS_SUFFIX}");
-        let running = change.reload_nodes(session).await.map_err(|error| error.hint(still_valid))?;
-        session.ui.note(format!("the token is shown only once; {}", describe_reload(&running, "tokens")));
-    }
-
-    let previous_name = format!("{name}{PREVIOUS_SUFFIX}");
-    if !rotation.revoke_old {
-        session.ui.note(format!("the old token works until you revoke it: kvctl token revoke {previous_name}"));
-        return Ok(());
-    }
-
-    await_token_loaded(cluster, &token, &format!("kvctl token revoke {previous_name}")).await?;
-    revoke_previous(session, cluster, entries, &previous_name).await
+/// Has the nodes reload the token list, and then makes `token` the one that kvctl uses.
+async fn switch_admin_token(
+    session: &Session,
+    cluster: &SyncedCluster<'_>,
+    change: &CredentialChange<'_>,
+    token: &Token,
+) -> Result<(), CommandError> {
+    let reload_note = describe_reload(&change.reload_nodes(session).await?, "tokens");
+    // kvctl switches only once the nodes accept the new token, or it would lock itself out.
+    await_token_loaded(cluster, token, "kvctl token rotate").await?;
+    secrets::write_admin_token(cluster.dir(), token)?;
+    session
+        .ui
+        .note(format!("{reload_note}; kvctl now uses the new token; copy its file to any other machine that needs it"));
+    Ok(())
 }
 
 /// Removes the old token, which `entries` lists as `previous_name`, from every node.
@@ -181,20 +206,8 @@ fn replace_token(
                 ),
             ));
         }
-        None if previous_name.len() > MAX_NAME => {
-            let longest = MAX_NAME - PREVIOUS_SUFFIX.len();
-            return Err(CommandError::usage(format!("the name {name} has more than {longest} characters")).hint(
-                format!(
-                    "nothing was changed; create a second token instead: kvctl token create NAME --role {}",
-                    current.role
-                ),
-            ));
-        }
-        None if entries.len() >= MAX_TOKENS => {
-            return Err(CommandError::failed(format!("token limit ({MAX_TOKENS}) reached; revoke one first"))
-                .hint("nothing was changed; to see all tokens: kvctl token list"));
-        }
         None => {
+            check_room_for_previous(entries, name, current.role)?;
             entries.retain(|entry| entry.owner() != name);
             // An entry's name is its owner followed by the token's key prefix, and only the owner changes.
             entries.push(Entry { name: current.name.replacen(name, &previous_name, 1), ..current.clone() });
@@ -205,25 +218,25 @@ fn replace_token(
     Ok(())
 }
 
+/// Fails if `NAME.previous` cannot be added, because that name is too long or the list is full.
+fn check_room_for_previous(entries: &[Entry], name: &str, role: Role) -> Result<(), CommandError> {
+    let longest = MAX_NAME - PREVIOUS_SUFFIX.len();
+    if name.len() > longest {
+        let hint = format!("nothing was changed; create a second token instead: kvctl token create NAME --role {role}");
+        return Err(CommandError::usage(format!("the name {name} has more than {longest} characters")).hint(hint));
+    }
+    if entries.len() >= MAX_TOKENS {
+        return Err(CommandError::failed(format!("token limit ({MAX_TOKENS}) reached; revoke one first"))
+            .hint("nothing was changed; to see all tokens: kvctl token list"));
+    }
+    Ok(())
+}
+
 /// Waits until every responding node accepts the token. A stopped node loads it when it starts.
 async fn await_token_loaded(cluster: &ClusterHandle, token: &Token, next_command: &str) -> Result<(), CommandError> {
     // If the nodes are not directly reachable, the delivery has already confirmed the reload or failed.
     let Some(topology) = cluster.reachable_topology() else { return Ok(()) };
-    let dir = cluster.dir();
-    let (ca_pem, _) = observe::read_credentials(dir)?;
-
-    let client_with_new_token = |endpoint: &String| {
-        let mut config =
-            kvclient::Config::new(vec![endpoint.clone()], ca_pem.clone(), Some(token.secret_text().to_owned()));
-        config.timeout = REQUEST_TIMEOUT;
-        Client::new(&config).map_err(|error| CommandError::unusable(&secrets::ca_file(dir), &error))
-    };
-    let mut clients = Vec::new();
-    for (name, client) in NodeClients::new(dir, topology)?.all() {
-        for endpoint in client.endpoints() {
-            clients.push((name.to_string(), client_with_new_token(endpoint)?));
-        }
-    }
+    let clients = clients_with_token(cluster.dir(), topology, token)?;
 
     let deadline = clock::monotonic_now() + RELOAD_TIMEOUT;
     loop {
@@ -245,6 +258,29 @@ async fn await_token_loaded(cluster: &ClusterHandle, token: &Token, next_command
     }
 }
 
+/// Returns a client that presents `token` for each endpoint, with the name of its node.
+fn clients_with_token(
+    dir: &ClusterDir,
+    topology: &Topology,
+    token: &Token,
+) -> Result<Vec<(String, Client)>, CommandError> {
+    let (ca_pem, _) = observe::read_credentials(dir)?;
+
+    let client_with_new_token = |endpoint: &String| {
+        let mut config =
+            kvclient::Config::new(vec![endpoint.clone()], ca_pem.clone(), Some(token.secret_text().to_owned()));
+        config.timeout = REQUEST_TIMEOUT;
+        Client::new(&config).map_err(|error| CommandError::unusable(&secrets::ca_file(dir), &error))
+    };
+    let mut clients = Vec::new();
+    for (name, client) in NodeClients::new(dir, topology)?.all() {
+        for endpoint in client.endpoints() {
+            clients.push((name.to_string(), client_with_new_token(endpoint)?));
+        }
+    }
+    Ok(clients)
+}
+
 /// Whether a node accepts the client's token. A node that is down counts, because it loads the token at startup.
 async fn accepts_token(client: &Client) -> bool {
     let refused = |error: kvclient::Error| error.problem().is_some_and(|problem| problem.status == 401);
@@ -253,8 +289,6 @@ async fn accepts_token(client: &Client) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kvnode_api::tokens::Role;
-
     use super::*;
 
     fn hash(text: &str) -> TokenHash {

@@ -57,33 +57,12 @@ async fn add(
 ) -> Result<(), CommandError> {
     let dir = cluster.dir();
     let name = &request.name;
-    if !is_name(name) {
-        return Err(CommandError::usage(format!(
-            "a token name must have 1 to {MAX_NAME} characters from a-z, A-Z, 0-9, '.', '_' and '-'"
-        )));
-    }
-    if kvnode_api::credentials::MACHINE_TOKENS.contains(&name.as_str()) {
-        return Err(CommandError::usage(format!("the token name {name} is reserved for nodes; choose another")));
-    }
     let role = request.role;
-    if !role.takes_prefix() && request.prefix.is_some() {
-        return Err(CommandError::usage(format!("--prefix works only with the roles read and write, not with {role}")));
-    }
+    check_name_and_prefix(request)?;
 
     let _lock = dir.lock()?;
     let mut entries = secrets::read_tokens(dir)?;
-    if entries.iter().any(|entry| entry.owner() == name) {
-        return Err(CommandError::usage(format!("a token named {name} already exists"))
-            .hint(format!("nothing was changed; to replace it: kvctl token rotate {name}")));
-    }
-    if entries.len() >= MAX_TOKENS {
-        return Err(CommandError::failed(format!("token limit ({MAX_TOKENS}) reached; revoke one first")));
-    }
-    for old in find_generations(&entries, name).iter().map(Entry::owner) {
-        session
-            .ui
-            .warn(format!("warning: an earlier token of {name} is still valid; to end it: kvctl token revoke {old}"));
-    }
+    check_existing_tokens(session, &entries, name)?;
 
     let prefix = request.prefix.as_deref().unwrap_or_default();
     if request.dry_run {
@@ -106,6 +85,41 @@ async fn add(
     Ok(())
 }
 
+/// Fails if `name` is taken or the list is full. Warns of tokens that remain from earlier rotations of `name`.
+fn check_existing_tokens(session: &Session, entries: &[Entry], name: &str) -> Result<(), CommandError> {
+    if entries.iter().any(|entry| entry.owner() == name) {
+        return Err(CommandError::usage(format!("a token named {name} already exists"))
+            .hint(format!("nothing was changed; to replace it: kvctl token rotate {name}")));
+    }
+    if entries.len() >= MAX_TOKENS {
+        return Err(CommandError::failed(format!("token limit ({MAX_TOKENS}) reached; revoke one first")));
+    }
+    for old in find_generations(entries, name).iter().map(Entry::owner) {
+        session
+            .ui
+            .warn(format!("warning: an earlier token of {name} is still valid; to end it: kvctl token revoke {old}"));
+    }
+    Ok(())
+}
+
+fn check_name_and_prefix(request: &NewToken) -> Result<(), CommandError> {
+    let name = &request.name;
+    if !is_name(name) {
+        return Err(CommandError::usage(format!(
+            "a token name must have 1 to {MAX_NAME} characters from a-z, A-Z, 0-9, '.', '_' and '-'"
+        )));
+    }
+    if kvnode_api::credentials::MACHINE_TOKENS.contains(&name.as_str()) {
+        return Err(CommandError::usage(format!("the token name {name} is reserved for nodes; choose another")));
+    }
+    let role = request.role;
+    if !role.takes_prefix() && request.prefix.is_some() {
+        return Err(CommandError::usage(format!("--prefix works only with the roles read and write, not with {role}")));
+    }
+    Ok(())
+}
+
+/// Revokes the token of `name`, those from before its rotations, and any copies of them. It refuses kvctl's own token.
 async fn remove(session: &Session, cluster: &SyncedCluster<'_>, name: &str, dry_run: bool) -> Result<(), CommandError> {
     let dir = cluster.dir();
     let _lock = dir.lock()?;

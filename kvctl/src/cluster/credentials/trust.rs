@@ -31,6 +31,7 @@ pub(crate) async fn rotate_keyring(session: &Session, target: &Target, dry_run: 
         .await
 }
 
+/// Begins or resumes the replacement of the CA. `finish` completes one that has paused for clients to get the new CA.
 pub(crate) async fn rotate_ca(
     session: &Session,
     target: &Target,
@@ -125,10 +126,7 @@ impl Rotation<'_> {
         }
 
         if is_expired {
-            self.session.ui.note("the CA has expired, so it is replaced without a pause");
-            // `begin_change` is called for the lock that it takes in AWS. `switch_ca` delivers the new CA bundle.
-            self.cluster.begin_change(self.session, &AffectedCredentials::Trust).await?;
-            rotation::trust_new_ca(dir)?;
+            self.add_ca_after_expiry().await?;
         } else if must_add_new_ca {
             self.check_nodes().await?;
             self.step("adding the new CA to the bundle", &AffectedCredentials::Trust, &|| rotation::trust_new_ca(dir))
@@ -140,6 +138,15 @@ impl Rotation<'_> {
             self.switch_ca(phase).await?;
         }
         self.report_ca(finishes_now)
+    }
+
+    /// Adds a new CA to the bundle in the state directory only. `switch_ca` delivers it to the nodes.
+    async fn add_ca_after_expiry(&self) -> Result<(), CommandError> {
+        self.session.ui.note("the CA has expired, so it is replaced without a pause");
+        // `begin_change` is called for the lock that it takes in AWS.
+        self.cluster.begin_change(self.session, &AffectedCredentials::Trust).await?;
+        rotation::trust_new_ca(self.cluster.dir())?;
+        Ok(())
     }
 
     /// Reissues all certificates from the new CA, then distrusts the old one. `phase` is where this run began.

@@ -81,10 +81,6 @@ pub(crate) async fn run_doctor_checks(
     let in_aws = aws::clusters(session)?;
 
     let usage = if !local_dirs.is_empty() {
-        let has_own_binary = |dir: &ClusterDir| {
-            let Ok(Some(saved)) = dir.load() else { return false };
-            saved.program.is_some_and(|binary| binary.is_file())
-        };
         // For a cluster without a recorded kvnode binary, kvctl must find one on this machine.
         let searches_binary = !local_dirs.iter().all(has_own_binary);
         MachineUse::LocalNodes { searches_binary }
@@ -113,6 +109,12 @@ pub(crate) async fn run_doctor_checks(
     }
 
     Ok(checks)
+}
+
+/// Whether a local cluster has recorded a kvnode binary that still exists.
+fn has_own_binary(dir: &ClusterDir) -> bool {
+    let Ok(Some(saved)) = dir.load() else { return false };
+    saved.program.is_some_and(|binary| binary.is_file())
 }
 
 /// Returns the clusters known only by their API: remote contexts, and any given on the command line.

@@ -93,7 +93,8 @@ impl ClusterHandle {
         Self::recorded(session, &Target::resolve(session, &ClusterArguments::default())?)
     }
 
-    fn resolve(session: &Session, target: &Target, in_aws: ResolveNetwork) -> Result<Self, CommandError> {
+    /// Loads the cluster as it is saved, ignoring any changes that the command line requests.
+    fn resolve(session: &Session, target: &Target, load_aws_target: ResolveNetwork) -> Result<Self, CommandError> {
         let request = &target.request.without_changes();
         Ok(match target.provider()? {
             Provider::Local => {
@@ -101,7 +102,7 @@ impl ClusterHandle {
                 Self::Local(dir, Box::new(topology))
             }
             Provider::Hosts => Self::Hosts(Box::new(hosts::resolve(session, request)?)),
-            Provider::Aws => Self::Aws(Box::new(in_aws(session, request)?)),
+            Provider::Aws => Self::Aws(Box::new(load_aws_target(session, request)?)),
         })
     }
 

@@ -92,18 +92,26 @@ pub(crate) async fn find_lock_holder(session: &Session, target: &Target) -> Opti
             return holder_from_error(checked.err()?);
         }
         Specification::Local(topology) => lease_refusal(&cluster.dir, topology).await?,
-        Specification::Hosts(machines) => match lease_refusal(&cluster.dir, machines.topology()).await? {
-            // Too few nodes responded. They may be behind a jump host, so they are asked again through ssh tunnels.
-            LeaseRefused::TooFew { .. } => {
-                Box::pin(hosts::open_for_context(session, &cluster.label, hosts::NeededNodes::All)).await;
-                lease_refusal(&cluster.dir, machines.topology()).await?
-            }
-            held @ LeaseRefused::Held { .. } => held,
-        },
+        Specification::Hosts(machines) => lease_refusal_on_hosts(session, &cluster, machines.topology()).await?,
     };
 
     let LeaseRefused::Held { holder, .. } = refusal else { return None };
     Some(LockHolder { description: format!("{holder} holds this cluster's maintenance lease"), is_lease: true })
+}
+
+/// Like [`lease_refusal`]. If too few nodes respond, they may be behind a jump host, so it retries through ssh tunnels.
+async fn lease_refusal_on_hosts(
+    session: &Session,
+    cluster: &InspectedCluster,
+    topology: &Topology,
+) -> Option<LeaseRefused> {
+    match lease_refusal(&cluster.dir, topology).await? {
+        LeaseRefused::TooFew { .. } => {
+            Box::pin(hosts::open_for_context(session, &cluster.label, hosts::NeededNodes::All)).await;
+            lease_refusal(&cluster.dir, topology).await
+        }
+        held @ LeaseRefused::Held { .. } => Some(held),
+    }
 }
 
 /// Only the nodes know of a roll or a drill that runs from another state directory, or that was killed.

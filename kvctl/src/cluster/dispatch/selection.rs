@@ -111,21 +111,12 @@ fn check_default(session: &Session, target: &Target, may_create: bool, effect: E
         return Ok(());
     }
 
-    let has_context_flag = typed_context(session).is_some();
-    let destroys = effect == Effect::Destroys;
-
-    // If the intended context exists, it was skipped because the command is for AWS and the context is not.
-    let is_other_provider = intended.is_some_and(|name| contexts.contexts.contains_key(name));
-    // A deleted context is refused if the user typed it or the command destroys data; a skipped one only if both hold.
-    let is_refused = if is_other_provider { has_context_flag && destroys } else { has_context_flag || destroys };
-    if is_refused && let Some(name) = intended {
-        let problem = if is_other_provider { "is not in AWS" } else { "no longer exists" };
-        return Err(CommandError::usage(format!("no cluster is selected, because the context {name} {problem}"))
-            .hint("nothing was changed; name a cluster, or select one: kvctl context use NAME")
-            .hint("to see the clusters: kvctl cluster list"));
-    }
-    if is_other_provider {
-        return Ok(());
+    if let Some(name) = intended {
+        // If the intended context exists, it was skipped because the command is for AWS and the context is not.
+        if contexts.contexts.contains_key(name) {
+            return check_context_outside_aws(session, name, effect);
+        }
+        check_deleted_context(session, name, effect)?;
     }
 
     let has_other_clusters = known.iter().any(|name| *name != default);
@@ -134,4 +125,26 @@ fn check_default(session: &Session, target: &Target, may_create: bool, effect: E
         session.ui.warn(format!("warning: no cluster is selected, so this command works on {default}"));
     }
     Ok(())
+}
+
+/// Refuses to destroy data of the default AWS cluster if `--context` names a cluster that is not in AWS.
+fn check_context_outside_aws(session: &Session, name: &str, effect: Effect) -> Result<(), CommandError> {
+    if typed_context(session).is_some() && effect == Effect::Destroys {
+        return Err(unusable_context_error(name, "is not in AWS"));
+    }
+    Ok(())
+}
+
+/// Refuses the default cluster in place of a deleted context, if `--context` names that or the command destroys data.
+fn check_deleted_context(session: &Session, name: &str, effect: Effect) -> Result<(), CommandError> {
+    if typed_context(session).is_some() || effect == Effect::Destroys {
+        return Err(unusable_context_error(name, "no longer exists"));
+    }
+    Ok(())
+}
+
+fn unusable_context_error(name: &str, problem: &str) -> CommandError {
+    CommandError::usage(format!("no cluster is selected, because the context {name} {problem}"))
+        .hint("nothing was changed; name a cluster, or select one: kvctl context use NAME")
+        .hint("to see the clusters: kvctl cluster list")
 }

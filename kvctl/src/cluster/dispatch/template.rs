@@ -68,18 +68,26 @@ pub(crate) fn initial_specification(
             Topology::parse(draft).map(Specification::Local).map_err(|problems| invalid_spec_error(&problems))
         }
         Provider::Hosts => initial_hosts_specification(name, layout),
-        Provider::Aws => {
-            let mut draft = region.map_or_else(network::NetworkSpec::default, network::NetworkSpec::for_region);
-            draft.deletion_protection = Some(true);
-            if let Some(name) = name {
-                (draft.project, draft.environment) = project_and_environment(name)?;
-            }
-            let draft = layout.apply_to_network(draft)?;
-            let draft = network::NetworkSpec { backups: Some("daily".to_owned()), ..draft };
-            let network = Network::parse(draft).map_err(|problems| invalid_spec_error(&problems))?;
-            Ok(Specification::Aws(Box::new(network)))
-        }
+        Provider::Aws => initial_aws_specification(name, region, layout),
     }
+}
+
+/// Builds a specification in AWS, with deletion protection and daily backups switched on.
+fn initial_aws_specification(
+    name: Option<&str>,
+    region: Option<&str>,
+    layout: &LayoutOptions,
+) -> Result<Specification, CommandError> {
+    let mut draft = region.map_or_else(network::NetworkSpec::default, network::NetworkSpec::for_region);
+    draft.deletion_protection = Some(true);
+    if let Some(name) = name {
+        (draft.project, draft.environment) = project_and_environment(name)?;
+    }
+
+    let draft = layout.apply_to_network(draft)?;
+    let draft = network::NetworkSpec { backups: Some("daily".to_owned()), ..draft };
+    let network = Network::parse(draft).map_err(|problems| invalid_spec_error(&problems))?;
+    Ok(Specification::Aws(Box::new(network)))
 }
 
 /// Builds a specification with an example host for each node of the layout.

@@ -30,54 +30,72 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
         return grade_without_health(assessment, &reasons);
     };
 
-    // Merges the matching conditions into one check, if there are any.
-    let merge_conditions = |check: &str, grade: CheckGrade, belongs: fn(&Condition) -> bool| {
-        let conditions: Vec<&Condition> = health.conditions.iter().filter(|condition| belongs(condition)).collect();
-        if conditions.is_empty() {
-            return None;
-        }
-        let found: Vec<String> = conditions.iter().map(|it| format!("{}: {}", it.summary, it.cause)).collect();
-        let mut steps: Vec<String> = conditions.iter().map(|it| assessment.format_advice(&it.advice)).collect();
-        steps.dedup();
-        Some(DoctorCheck::new(check, grade, found.join("; ")).with_fix(steps.join("; ")))
-    };
-
     let overall = if verdict == StatusVerdict::Healthy {
         DoctorCheck::new("health", CheckGrade::Ok, format!("HEALTHY: {}", health.summary))
     } else {
-        let warnings = merge_conditions("health", CheckGrade::Fail, |it| it.severity == Severity::Warning);
+        let warnings = merge_conditions(assessment, "health", CheckGrade::Fail, |it| it.severity == Severity::Warning);
         let advice_of_warnings = warnings.and_then(|check| check.fix);
         let failed = DoctorCheck::new("health", CheckGrade::Fail, format!("{}: {reasons}", verdict.label()));
         DoctorCheck { fix: advice_of_warnings, ..failed }
     };
 
-    let stores = merge_conditions("stores", CheckGrade::Fail, |it| {
-        matches!(it.kind, ConditionKind::DataLost | ConditionKind::Rebuilding | ConditionKind::StoreFailing)
-    });
-    let clocks = merge_conditions("clocks", CheckGrade::Fail, |it| it.kind == ConditionKind::WrongClock);
-
-    // Every notice that is not about credentials counts as a ring warning, except that moving partitions is normal.
-    let ring_warning = merge_conditions("ring", CheckGrade::Warning, |it| {
-        it.severity == Severity::Notice && it.kind != ConditionKind::Moving && CredentialTopic::of(it).is_none()
-    });
-    let ring = ring_warning.or_else(|| merge_conditions("ring", CheckGrade::Ok, |it| it.kind == ConditionKind::Moving));
-
-    // Expiring tokens are left out, because `token_expiry` makes a separate check for each.
-    let credentials = merge_conditions("credentials", CheckGrade::Warning, |it| {
-        it.severity == Severity::Notice
-            && CredentialTopic::of(it).is_some_and(|topic| topic != CredentialTopic::TOKEN_EXPIRY)
-    });
-
-    let checks = [
+    let mut checks = vec![
         overall,
-        stores.unwrap_or_else(|| DoctorCheck::new("stores", CheckGrade::Ok, "no store is lost or corrupt")),
-        clocks.unwrap_or_else(|| check_clock_spread(health)),
-        ring.unwrap_or_else(|| {
-            DoctorCheck::new("ring", CheckGrade::Ok, format!("epoch {}, nothing moves", health.epoch))
-        }),
+        check_stores(assessment),
+        check_clocks(assessment, health),
+        check_ring(assessment, health),
         super::last_backup::check(health),
     ];
-    checks.into_iter().chain(credentials).collect()
+    checks.extend(check_credentials(assessment));
+    checks
+}
+
+fn check_stores(assessment: &ClusterAssessment) -> DoctorCheck {
+    let failure = merge_conditions(assessment, "stores", CheckGrade::Fail, |it| {
+        matches!(it.kind, ConditionKind::DataLost | ConditionKind::Rebuilding | ConditionKind::StoreFailing)
+    });
+    failure.unwrap_or_else(|| DoctorCheck::new("stores", CheckGrade::Ok, "no store is lost or corrupt"))
+}
+
+fn check_clocks(assessment: &ClusterAssessment, health: &HealthDocument) -> DoctorCheck {
+    merge_conditions(assessment, "clocks", CheckGrade::Fail, |it| it.kind == ConditionKind::WrongClock)
+        .unwrap_or_else(|| check_clock_spread(health))
+}
+
+/// Warns of every notice that is not about credentials, except for moving partitions, which are normal.
+fn check_ring(assessment: &ClusterAssessment, health: &HealthDocument) -> DoctorCheck {
+    let warning = merge_conditions(assessment, "ring", CheckGrade::Warning, |it| {
+        it.severity == Severity::Notice && it.kind != ConditionKind::Moving && CredentialTopic::of(it).is_none()
+    });
+    warning
+        .or_else(|| merge_conditions(assessment, "ring", CheckGrade::Ok, |it| it.kind == ConditionKind::Moving))
+        .unwrap_or_else(|| DoctorCheck::new("ring", CheckGrade::Ok, format!("epoch {}, nothing moves", health.epoch)))
+}
+
+/// Warns of any notices about credentials. Expiring tokens are left out, because `token_expiry` checks each of them.
+fn check_credentials(assessment: &ClusterAssessment) -> Option<DoctorCheck> {
+    merge_conditions(assessment, "credentials", CheckGrade::Warning, |it| {
+        it.severity == Severity::Notice
+            && CredentialTopic::of(it).is_some_and(|topic| topic != CredentialTopic::TOKEN_EXPIRY)
+    })
+}
+
+/// Merges the relevant conditions into one check, with their advice as its fix. Returns `None` if there are none.
+fn merge_conditions(
+    assessment: &ClusterAssessment,
+    check_name: &str,
+    grade: CheckGrade,
+    is_relevant: fn(&Condition) -> bool,
+) -> Option<DoctorCheck> {
+    let conditions: Vec<&Condition> = assessment.health()?.conditions.iter().filter(|it| is_relevant(it)).collect();
+    if conditions.is_empty() {
+        return None;
+    }
+
+    let findings: Vec<String> = conditions.iter().map(|it| format!("{}: {}", it.summary, it.cause)).collect();
+    let mut advice: Vec<String> = conditions.iter().map(|it| assessment.format_advice(&it.advice)).collect();
+    advice.dedup();
+    Some(DoctorCheck::new(check_name, grade, findings.join("; ")).with_fix(advice.join("; ")))
 }
 
 /// Returns the checks when no node reports its health. A stopped cluster has none.

@@ -46,21 +46,26 @@ pub(crate) fn check_machine(session: &Session, usage: MachineUse) -> Vec<DoctorC
 
     let mut checks = vec![check_kernel(), state_check, check_clock()];
     if runs_nodes && platform::IS_LINUX {
-        checks.extend([check_open_files(), check_disk(state_dir), check_memory()]);
-        let must_find_daemon =
-            matches!(usage, MachineUse::FirstCluster | MachineUse::LocalNodes { searches_binary: true });
-        if must_find_daemon {
-            checks.push(check_daemon(session));
-        }
-        if usage == MachineUse::FirstCluster {
-            checks.push(check_default_ports());
-        }
+        checks.extend(check_node_requirements(session, usage));
     }
 
     // The kvctl commands in the fixes get this invocation's options, such as `--state-dir`, but name no cluster.
     let no_cluster = None;
     for check in &mut checks {
         check.fix = check.fix.as_deref().map(|fix| session.ui.caller.complete_for(no_cluster, fix));
+    }
+    checks
+}
+
+/// Checks what only a machine that runs local nodes needs.
+fn check_node_requirements(session: &Session, usage: MachineUse) -> Vec<DoctorCheck> {
+    let mut checks = vec![check_open_files(), check_disk(&session.settings.state_dir), check_memory()];
+    let must_find_daemon = matches!(usage, MachineUse::FirstCluster | MachineUse::LocalNodes { searches_binary: true });
+    if must_find_daemon {
+        checks.push(check_daemon(session));
+    }
+    if usage == MachineUse::FirstCluster {
+        checks.push(check_default_ports());
     }
     checks
 }

@@ -28,14 +28,7 @@ pub(crate) struct SafeguardReport {
 
 impl SafeguardReport {
     pub(crate) async fn collect(network: &Network, connected: &AwsConnection) -> Self {
-        let safeguards = [
-            // Each row has a key, a value that switches it on, and whether it is on.
-            ("backups", "daily", network.has_backups()),
-            ("alerts", "EMAIL", network.has_alerts()),
-            ("deletion_protection", "true", network.is_protected()),
-        ];
-        let off = safeguards.into_iter().filter(|(_, _, is_on)| !is_on);
-        let (switched_off, suggestions) = off.map(|(key, value, _)| (key, format!("`{key}: {value}`"))).unzip();
+        let (switched_off, suggestions) = Self::find_switched_off(network);
         let mut alerts = MaintenanceReport::default();
         alerts::add_notices(&mut alerts, network, connected).await;
         let bucket = network.backup_bucket(&connected.caller.account);
@@ -46,6 +39,18 @@ impl SafeguardReport {
             switched_off,
             suggestions,
         }
+    }
+
+    /// Returns the `cluster.yaml` keys of the safeguards that are off, and the lines that would switch them on.
+    fn find_switched_off(network: &Network) -> (Vec<&'static str>, Vec<String>) {
+        let safeguards = [
+            // Each row has a key, a value that switches it on, and whether it is on.
+            ("backups", "daily", network.has_backups()),
+            ("alerts", "EMAIL", network.has_alerts()),
+            ("deletion_protection", "true", network.is_protected()),
+        ];
+        let off = safeguards.into_iter().filter(|(_, _, is_on)| !is_on);
+        off.map(|(key, value, _)| (key, format!("`{key}: {value}`"))).unzip()
     }
 
     /// Returns the lines for people, each preceded by a line break.

@@ -29,16 +29,26 @@ impl StatePlan {
         observed: &ObservedCluster,
     ) -> Result<Self, CommandError> {
         let cached = CachedVersions::load(&target.dir)?;
-        let wanted = target.network.draft().share_secrets;
+        let sharing_setting = target.network.draft().share_secrets;
         let has_data = [Kind::Parameter, Kind::Volume].into_iter().any(|kind| observed.of(kind).next().is_some());
         // Without `share_secrets`, only a new cluster starts to share. An existing one gets the advice below.
         let is_new = !has_data && cached.config.is_none();
-        let shares_secrets = !cached.is_shared && wanted.unwrap_or(is_new);
+        let shares_secrets = !cached.is_shared && sharing_setting.unwrap_or(is_new);
 
         if !shares_secrets {
             advise_on_sharing(session, target, &cached);
         }
 
+        Self::advise_on_binary(session, target, connected);
+
+        let was_protected = cache::saved_target(session, target)?.is_some_and(|saved| saved.network.is_protected());
+        let is_protected = target.network.is_protected();
+        let deletion_protection = if is_protected == was_protected { None } else { Some(is_protected) };
+        Ok(Self { shares_secrets, deletion_protection })
+    }
+
+    /// Explains how to upgrade if `up` deploys a kvnode that was downloaded from the cluster.
+    fn advise_on_binary(session: &Session, target: &AwsTarget, connected: &AwsConnection) {
         let binary_path = &connected.binary.0;
         if binaries::is_downloaded(target, binary_path) {
             session.ui.note(
@@ -46,11 +56,6 @@ impl StatePlan {
                  rolling-restart --upgrade PATH",
             );
         }
-
-        let was_protected = cache::saved_target(session, target)?.is_some_and(|saved| saved.network.is_protected());
-        let is_protected = target.network.is_protected();
-        let deletion_protection = if is_protected == was_protected { None } else { Some(is_protected) };
-        Ok(Self { shares_secrets, deletion_protection })
     }
 
     pub(crate) const fn is_empty(self) -> bool {

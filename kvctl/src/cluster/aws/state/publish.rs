@@ -2,13 +2,16 @@
 //!
 //! Each write happens under the lock. The specification and the secrets change in one write, so an interrupted command
 //! leaves either the old state or the new one.
+//!
+//! Shared secrets are kept in the cluster's record in S3, encrypted with a data key from Secrets Manager. kvctl 0.3.0
+//! knows only an older way to share them: a copy in Parameter Store.
 
 use infra::provider::aws::{Secret, SharedStateStore};
 use infra::provider::{CloudFailure, FailureClass};
 
 use super::bundle::{FileSet, MOVED_NOTICE, StateBundle, undelivered_tokens};
 use super::cache::{self, CachedVersions, ParameterRevision, REVISION_FILE};
-use super::record::{ClusterConfig, EncryptedSecrets, StateFiles, digest, encrypt};
+use super::record::{ClusterConfig, DataKey, EncryptedSecrets, StateFiles, digest, encrypt};
 use super::remote::{LockStatus, POLICY_HINT, RemoteState};
 use crate::cluster::aws::account::state_dir::save_json;
 use crate::error::CommandError;
@@ -17,7 +20,7 @@ use crate::provider::embedded;
 use crate::state::secrets;
 
 impl RemoteState {
-    /// Publishes the directory's changes, if there are any.
+    /// Publishes the directory's changes. A directory without a saved specification has nothing to publish.
     pub(super) async fn publish(&mut self) -> Result<(), CommandError> {
         let Some(config) = self.local_config()? else { return Ok(()) };
         Box::pin(self.publish_shared_parameters(&config)).await?;
@@ -33,17 +36,25 @@ impl RemoteState {
             return Ok(());
         }
 
-        // The record holds the secrets only if they are shared. Otherwise it gets just their digest.
+        let encrypted = self.encrypt_if_shared(changed_secrets.as_ref()).await?;
+        self.write_state(Some(config), changed_secrets.as_ref(), encrypted).await
+    }
+
+    /// Returns the record's encrypted secrets, updated with any `changed_secrets`. `None` means they are not shared.
+    async fn encrypt_if_shared(
+        &mut self,
+        changed_secrets: Option<&StateFiles>,
+    ) -> Result<Option<EncryptedSecrets>, CommandError> {
         let mut encrypted = self.record.secrets.clone();
         if let Some(encrypted) = &mut encrypted
-            && let Some(changed_secrets) = &changed_secrets
+            && let Some(changed_secrets) = changed_secrets
         {
             self.require_all_secrets()?;
             let key = self.read_data_key(&encrypted.key_name).await?;
             let nonce = rand::random();
             encrypted.data = encrypt(changed_secrets, key, nonce);
         }
-        self.write_state(Some(config), changed_secrets.as_ref(), encrypted).await
+        Ok(encrypted)
     }
 
     fn local_config(&self) -> Result<Option<ClusterConfig>, CommandError> {
@@ -95,7 +106,7 @@ impl RemoteState {
         if secret_files.is_some() { self.mark_secrets_current() } else { Ok(()) }
     }
 
-    /// Keeps the copy in Parameter Store current until the cluster is migrated, so that 0.3.0 can still use it.
+    /// Updates the copy in Parameter Store, if the cluster is shared there and the directory has changed.
     async fn publish_shared_parameters(&mut self, config: &ClusterConfig) -> Result<(), CommandError> {
         let Some(copy) = &self.parameter_store_copy else { return Ok(()) };
         let seen_revision = copy.revision.clone();
@@ -109,20 +120,22 @@ impl RemoteState {
         // Sharing a directory that has lost a secret would take it from the other operators too.
         self.require_all_secrets()?;
         self.lock().await?;
-        let store = self.parameter_store();
-        let failed = |failure| self.call_error(&failure);
-        // Release 0.3.0 does not take the lock, so it may have written in the meantime.
-        let stored_revision = store.current().await.map_err(failed)?;
-        let has_foreign_change =
-            stored_revision.is_some_and(|stored| stored != seen_revision && stored != next.revision);
-        if has_foreign_change {
+        self.refuse_concurrent_write(&seen_revision, &next.revision).await?;
+
+        self.parameter_store().write(&text, kms_key.as_deref()).await.map_err(|failure| self.call_error(&failure))?;
+        save_json(&self.target.dir, REVISION_FILE, &next)?;
+        self.parameter_store_copy = Some(next);
+        Ok(())
+    }
+
+    /// Fails if the copy in Parameter Store has neither of these revisions. The lock does not rule that out, because
+    /// kvctl 0.3.0 writes without it.
+    async fn refuse_concurrent_write(&self, seen_revision: &str, next_revision: &str) -> Result<(), CommandError> {
+        let stored_revision = self.parameter_store().current().await.map_err(|failure| self.call_error(&failure))?;
+        if stored_revision.is_some_and(|stored| stored != seen_revision && stored != next_revision) {
             let message = format!("an operator with kvctl 0.3.0 has changed {} at the same time", self.target.name);
             return Err(CommandError::new(Exit::Partial, message).hint("run the command again"));
         }
-
-        store.write(&text, kms_key.as_deref()).await.map_err(failed)?;
-        save_json(&self.target.dir, REVISION_FILE, &next)?;
-        self.parameter_store_copy = Some(next);
         Ok(())
     }
 
@@ -140,21 +153,10 @@ impl RemoteState {
             .or_else(|| self.record.secrets.as_ref()?.kms_key.clone())
             .or_else(|| self.parameter_store_copy.as_ref()?.key.clone());
 
-        // The record lists the name before the secret exists, so that an interrupted run leaves no unknown secret.
-        let key_name = format!("{}{:016x}", self.key_prefix(), rand::random::<u64>());
-        self.write(|record| record.key_names.push(key_name.clone())).await?;
-        let data_key: [u8; 32] = rand::random();
-        let value = Secret::new(hex::encode(data_key));
-        let mut tags = self.store.bucket.tags.clone();
-        tags.insert("Name".to_owned(), key_name.clone());
-        let created = Box::pin(self.clients().create_secret(&key_name, &value, kms_key.as_deref(), &tags)).await;
-        if let Err(failure) = created {
-            // After any failure but a denial the secret may exist, so its name stays listed for a later cleanup.
-            if failure.class == FailureClass::Denied {
-                self.write(|record| record.key_names.retain(|name| *name != key_name)).await?;
-            }
-            return Ok(Err(failure));
-        }
+        let (key_name, data_key) = match self.create_data_key(kms_key.as_deref()).await? {
+            Ok(created) => created,
+            Err(failure) => return Ok(Err(failure)),
+        };
 
         let files = FileSet::Secret.read(&self.target.dir)?;
         let nonce = rand::random();
@@ -164,9 +166,33 @@ impl RemoteState {
         self.parameter_store_copy = None;
 
         self.delete_unused_keys().await?;
-        // Without the notice, 0.3.0 would conclude that sharing has stopped, and continue with its old tokens.
-        Box::pin(self.clear_shared_parameters(Some(MOVED_NOTICE))).await?;
+        Box::pin(self.replace_parameter_copy_with_notice()).await?;
+        self.forget_parameter_revision()?;
         Ok(Ok(()))
+    }
+
+    /// Stores a random key in Secrets Manager, and returns its name and value. The inner error is from that service.
+    async fn create_data_key(
+        &mut self,
+        kms_key: Option<&str>,
+    ) -> Result<Result<(String, DataKey), CloudFailure>, CommandError> {
+        // The record lists the name before the secret exists, so that an interrupted run leaves no unknown secret.
+        let key_name = format!("{}{:016x}", self.key_prefix(), rand::random::<u64>());
+        self.write(|record| record.key_names.push(key_name.clone())).await?;
+
+        let data_key: DataKey = rand::random();
+        let value = Secret::new(hex::encode(data_key));
+        let mut tags = self.store.bucket.tags.clone();
+        tags.insert("Name".to_owned(), key_name.clone());
+        let created = Box::pin(self.clients().create_secret(&key_name, &value, kms_key, &tags)).await;
+        if let Err(failure) = created {
+            // After any failure but a denial the secret may exist, so its name stays listed for a later cleanup.
+            if failure.class == FailureClass::Denied {
+                self.write(|record| record.key_names.retain(|name| *name != key_name)).await?;
+            }
+            return Ok(Err(failure));
+        }
+        Ok(Ok((key_name, data_key)))
     }
 
     /// Shares the secrets in Parameter Store, or updates them there.
@@ -185,7 +211,8 @@ impl RemoteState {
         Box::pin(self.publish()).await
     }
 
-    /// Deletes the shared secrets. Old versions of the record become unreadable with their key.
+    /// Deletes the shared secrets from the record and from Parameter Store. Their data keys are deleted too, so the
+    /// secrets in old versions of the record can no longer be decrypted.
     pub(super) async fn stop_sharing(&mut self) -> Result<(), CommandError> {
         if self.record.secrets.is_some() {
             self.lock().await?;
@@ -199,8 +226,8 @@ impl RemoteState {
             self.lock().await?;
         }
         self.delete_unused_keys().await?;
-        let notice = None;
-        Box::pin(self.clear_shared_parameters(notice)).await
+        Box::pin(self.parameter_store().withdraw()).await.map_err(|failure| self.call_error(&failure))?;
+        self.forget_parameter_revision()
     }
 
     fn key_prefix(&self) -> String {
@@ -223,19 +250,20 @@ impl RemoteState {
         self.write(|record| record.key_names = used).await
     }
 
-    /// Deletes what 0.3.0 shared, or replaces it with a notice.
-    async fn clear_shared_parameters(&self, notice: Option<&str>) -> Result<(), CommandError> {
+    /// Overwrites the copy in Parameter Store, if there is one, with a notice that the secrets have moved. If the copy
+    /// were deleted, a colleague's kvctl 0.3.0 would conclude that sharing has stopped, and keep using its old tokens.
+    async fn replace_parameter_copy_with_notice(&self) -> Result<(), CommandError> {
         let store = self.parameter_store();
         let failed = |failure| self.call_error(&failure);
-        if let Some(notice) = notice {
-            let was_shared = store.exists().await.map_err(failed)?;
-            if was_shared {
-                let kms_key = None;
-                store.write(&Secret::new(notice.to_owned()), kms_key).await.map_err(failed)?;
-            }
-        } else {
-            store.withdraw().await.map_err(failed)?;
+        if store.exists().await.map_err(failed)? {
+            let kms_key = None;
+            store.write(&Secret::new(MOVED_NOTICE.to_owned()), kms_key).await.map_err(failed)?;
         }
+        Ok(())
+    }
+
+    /// Deletes the local file that says which revision of the copy in Parameter Store this directory has seen.
+    fn forget_parameter_revision(&self) -> Result<(), CommandError> {
         Ok(embedded::remove(&self.target.dir.root().join(REVISION_FILE))?)
     }
 }

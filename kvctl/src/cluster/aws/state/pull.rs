@@ -1,8 +1,8 @@
 //! Brings the state directory up to date from AWS. Nothing in AWS is changed.
 //!
-//! Shared secrets come from the record, or from Parameter Store if 0.3.0 shared them. Without sharing, the nodes' own
-//! parameters supply everything but the CA's key and the admin token. Local secrets that AWS never had are saved
-//! before they are replaced.
+//! Shared secrets come from the cluster's record in S3, or from a bundle in Parameter Store, which is how kvctl 0.3.0
+//! shares them. Without sharing, the parameters that the nodes read supply everything but the CA's key and the admin
+//! token. Local secrets that AWS never had are saved before they are replaced.
 
 use std::time::Duration;
 
@@ -115,20 +115,25 @@ impl RemoteState {
             return Ok(());
         }
 
+        self.pull_secrets(secrets, &cached).await
+    }
+
+    /// Fetches the secrets from the record, else the bundle, else the nodes' parameters, and marks them as current.
+    async fn pull_secrets(&mut self, secret_use: SecretUse, cached: &CachedVersions) -> Result<(), CommandError> {
         if let Some(encrypted) = self.record.secrets.clone() {
-            if let Err(error) = self.pull_encrypted(&encrypted, &cached).await {
+            if let Err(error) = self.pull_encrypted(&encrypted, cached).await {
                 // `pull_encrypted` sets `data_key` as soon as it has read the key.
                 let is_key_unreadable = self.data_key.is_none();
-                if secrets == SecretUse::Required && is_key_unreadable {
+                if secret_use == SecretUse::Required && is_key_unreadable {
                     // The nodes have only some of the secrets. They are not marked current, so they are not published.
-                    return self.fall_back_to_node_parameters(error, &cached).await;
+                    return self.fall_back_to_node_parameters(error, cached).await;
                 }
                 return Err(error);
             }
         } else {
-            self.parameter_store_copy = Box::pin(self.pull_shared_parameters(&cached)).await?;
+            self.parameter_store_copy = Box::pin(self.pull_shared_parameters(cached)).await?;
             if self.parameter_store_copy.is_none() {
-                Box::pin(self.pull_node_parameters(&cached)).await?;
+                Box::pin(self.pull_node_parameters(cached)).await?;
             }
         }
 
@@ -171,7 +176,8 @@ impl RemoteState {
         })
     }
 
-    /// Writes the record's specification to the directory, unless the directory already has that version.
+    /// Writes the record's specification to the directory, unless the directory already has that version. If the
+    /// record has none, only the cluster's kvnode binary is looked up and saved.
     async fn pull_config(&self, cached: &CachedVersions) -> Result<(), CommandError> {
         let Self { session, target, connected, .. } = self;
         let saved = cache::saved_target(session, target)?;
@@ -199,6 +205,7 @@ impl RemoteState {
         }
     }
 
+    /// Decrypts the record's secrets into the directory, unless it already has all of them in that version.
     async fn pull_encrypted(&mut self, shared: &EncryptedSecrets, cached: &CachedVersions) -> Result<(), CommandError> {
         let local = FileSet::Secret.read(&self.target.dir)?;
         if self.is_current(&local, cached) && bundle::is_complete(&local) {
@@ -238,39 +245,50 @@ impl RemoteState {
         Ok(())
     }
 
-    /// Fetches what 0.3.0 shared. Returns `None` if there is nothing, or nothing for this operator.
+    /// Updates the directory from the bundle in Parameter Store, and returns the bundle's revision. If no bundle is
+    /// available to this operator, it deletes the saved revision and returns `None`.
     async fn pull_shared_parameters(&self, cached: &CachedVersions) -> Result<Option<ParameterRevision>, CommandError> {
-        let Self { session, target, connected, .. } = self;
-        let seen = load_json::<ParameterRevision>(&target.dir, REVISION_FILE)?;
-        let was_fetched_before = seen.is_some();
+        let target = &self.target;
+        let last_fetched = load_json::<ParameterRevision>(&target.dir, REVISION_FILE)?;
+        let was_fetched_before = last_fetched.is_some();
         let Some(text) = self.read_shared_bundle(was_fetched_before).await? else {
             embedded::remove(&target.dir.root().join(REVISION_FILE))?;
             return Ok(None);
         };
-        let StateBundle { network, existing, engine, key, files } = StateBundle::parse(&text).ok_or_else(|| {
+        let shared = StateBundle::parse(&text).ok_or_else(|| {
             CommandError::failed(format!("{} cannot be read", target.network.shared_path()))
                 .hint("use the release of kvctl that shared it")
         })?;
 
-        let current = ParameterRevision { revision: SharedStateStore::revision(&text), key };
-        let is_seen = seen.is_some_and(|seen| seen.revision == current.revision);
-        let is_up_to_date = is_seen && bundle::is_complete(&FileSet::Secret.read(&target.dir)?);
+        let current = ParameterRevision { revision: SharedStateStore::revision(&text), key: shared.key.clone() };
+        let is_same_revision = last_fetched.is_some_and(|last| last.revision == current.revision);
+        let is_up_to_date = is_same_revision && bundle::is_complete(&FileSet::Secret.read(&target.dir)?);
         if is_up_to_date {
             return Ok(Some(current));
         }
 
-        // The bundle does not include the endpoint, so the load balancer is looked up.
-        let host = connected.cloud.balancer_host(&target.network.name("alb")).await;
-        let endpoint = host.map_err(|failure| self.call_error(&failure))?.map(|host| target.endpoint(&host));
-        let (public_files, secrets) = bundle::split(files, &target.dir)?;
-        let config = ClusterConfig { network, existing, engine, endpoint, files: public_files };
-        cache::write_config(session, target, &connected.caller, &config)?;
-        self.replace_secrets(&secrets, cached)?;
+        self.save_bundle(shared, cached).await?;
         save_json(&target.dir, REVISION_FILE, &current)?;
         Ok(Some(current))
     }
 
-    /// Reads the document that 0.3.0 shared. Returns `None` if there is none, or none for this operator.
+    /// Writes the specification and the secrets of a bundle to the directory.
+    async fn save_bundle(&self, shared: StateBundle, cached: &CachedVersions) -> Result<(), CommandError> {
+        let Self { session, target, connected, .. } = self;
+        let StateBundle { network, existing, engine, files, .. } = shared;
+
+        // The bundle does not include the endpoint, so the load balancer is looked up.
+        let host = connected.cloud.balancer_host(&target.network.name("alb")).await;
+        let endpoint = host.map_err(|failure| self.call_error(&failure))?.map(|host| target.endpoint(&host));
+
+        let (public_files, secrets) = bundle::split(files, &target.dir)?;
+        let config = ClusterConfig { network, existing, engine, endpoint, files: public_files };
+        cache::write_config(session, target, &connected.caller, &config)?;
+        self.replace_secrets(&secrets, cached)
+    }
+
+    /// Reads the bundle from Parameter Store. Returns `None` if there is none, or if access is denied and this
+    /// directory has never fetched it.
     async fn read_shared_bundle(&self, was_fetched_before: bool) -> Result<Option<Secret>, CommandError> {
         let store = self.parameter_store();
         let read = async {
@@ -290,12 +308,12 @@ impl RemoteState {
     /// Fetches the secrets that the nodes read, for a cluster that is not shared.
     async fn pull_node_parameters(&self, cached: &CachedVersions) -> Result<(), CommandError> {
         let target = &self.target;
-        let is_recorded = self.record.secrets_digest.is_some();
+        let record_has_digest = self.record.secrets_digest.is_some();
         let local = FileSet::Secret.read(&target.dir)?;
         // Changes that have not reached the nodes yet are newer than the parameters, and must not be overwritten.
         // If the record has a digest of the secrets, that decides instead which side is newer.
         let has_undelivered_changes = local.get(UNDELIVERED_FILE).is_some_and(|items| !items.is_empty());
-        if has_undelivered_changes && !is_recorded {
+        if has_undelivered_changes && !record_has_digest {
             return Ok(());
         }
 
@@ -305,16 +323,27 @@ impl RemoteState {
         }
 
         let Some(fetched) = self.read_node_parameters().await? else {
-            let has_outdated_secrets = is_recorded && !local.is_empty();
+            let has_outdated_secrets = record_has_digest && !local.is_empty();
             return if has_outdated_secrets { Err(self.outdated_secrets_error()) } else { Ok(()) };
         };
 
-        // kvctl 0.1 kept the secrets in another directory. They are copied here, so the directory is read again.
-        state_dir::copy_legacy_secrets(&target.state_entry)?;
+        let is_new_directory = local.is_empty();
+        self.merge_node_secrets(fetched, is_new_directory, cached)
+    }
+
+    /// Writes the secrets `fetched` from the nodes' parameters over the directory's, and keeps its other secrets.
+    /// `is_new_directory` means that the directory had no secrets before.
+    fn merge_node_secrets(
+        &self,
+        fetched: StateFiles,
+        is_new_directory: bool,
+        cached: &CachedVersions,
+    ) -> Result<(), CommandError> {
+        // kvctl 0.1 kept the secrets in another directory. They are copied first, so that the merge includes them.
+        state_dir::copy_legacy_secrets(&self.target.state_entry)?;
         let mut files = self.read_secrets_of_same_ca(&fetched)?;
         self.claim_directory()?;
         files.extend(fetched);
-        let is_new_directory = local.is_empty();
         self.take_over_delivery(&mut files, is_new_directory)?;
         self.replace_secrets(&files, cached)
     }
@@ -336,6 +365,7 @@ impl RemoteState {
     /// secrets.
     fn claim_directory(&self) -> Result<(), CommandError> {
         let target = &self.target;
+        // If the record has a specification, `pull_config` has saved the location with it.
         let is_location_unrecorded = target.pinned.is_none() && self.record.config.is_none();
         if is_location_unrecorded {
             let account = self.store.account.clone();
@@ -351,7 +381,8 @@ impl RemoteState {
         Ok(value.map_err(|failure| self.call_error(&failure))?.map(|list| list.expose().to_owned()))
     }
 
-    /// Fetches a token list that was changed without the record, as 0.3.0 does.
+    /// Saves the local secrets `files` with the token list from the nodes' parameter, if that differs. The record does
+    /// not show every change of the list, because kvctl 0.3.0 writes only the parameter.
     async fn pull_tokens(&self, mut files: StateFiles, cached: &CachedVersions) -> Result<(), CommandError> {
         // A local list that has not reached every node yet is the newer one.
         if bundle::undelivered_tokens(&files).is_some() {
@@ -398,7 +429,8 @@ impl RemoteState {
         Ok(())
     }
 
-    /// Returns the parameters' values by file name, or `None` if the cluster has no parameters.
+    /// Reads the nodes' secrets from Parameter Store, keyed by their paths in the state directory. Returns `None` if a
+    /// parameter that every cluster has is missing. Any other missing parameter is left out.
     async fn read_node_parameters(&self) -> Result<Option<StateFiles>, CommandError> {
         let saved = cache::saved_target(&self.session, &self.target)?;
         let AwsTarget { network, dir, .. } = saved.as_ref().unwrap_or(&self.target);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use infra::provider::aws::{AwsClients, RecordStore, SharedStateStore, StateBucket, StateBucketError, StoredRecord};
 use infra::provider::{CloudFailure, FailureClass};
-use infra::resource::{CLUSTER_TAG, ROLE_TAG};
+use infra::resource::{CLUSTER_TAG, ROLE_TAG, Tags};
 use infra::terraform::StateBackend;
 use kvnode_runtime::clock;
 
@@ -57,22 +57,12 @@ pub(super) struct RemoteState {
     pub(super) data_key: Option<DataKey>,
     etag: Option<String>,
     /// Whether the last write failed because S3 did not find the record. The lock's renewal may have made that write.
-    is_missing: bool,
+    is_record_missing: bool,
 }
 
+/// Describes the bucket that holds the cluster's record. The bucket need not exist yet.
 fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordStore {
-    let draft = target.network.draft();
     let name = target.network.record_bucket(account);
-    let standard_tags = [
-        ("Environment", draft.environment.as_str()),
-        ("Project", &draft.project),
-        ("Region", &draft.region),
-        ("Name", &name),
-        (CLUSTER_TAG, target.name.as_str()),
-        (ROLE_TAG, "state"),
-    ];
-    let tags =
-        draft.tags.clone().into_iter().chain(standard_tags.map(|(key, value)| (key.to_owned(), value.to_owned())));
 
     // The bucket gets the same policy as Terraform's state bucket, under its own name.
     let mut backend = StateBackend::of(&target.network, account);
@@ -80,8 +70,23 @@ fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordS
     // The policy requires TLS, so it would lock out a plain HTTP endpoint.
     let is_plain_http = session.settings.aws.endpoint.as_deref().is_some_and(|url| url.starts_with("http://"));
     let policy = if is_plain_http { None } else { Some(backend.policy()) };
-    let bucket = StateBucket { tags: tags.collect(), name, policy };
+    let bucket = StateBucket { tags: bucket_tags(target, &name), name, policy };
     RecordStore { bucket, account: account.to_owned() }
+}
+
+/// Returns the tags of the specification and the standard tags, which take precedence.
+fn bucket_tags(target: &AwsTarget, bucket_name: &str) -> Tags {
+    let draft = target.network.draft();
+    let standard_tags = [
+        ("Environment", draft.environment.as_str()),
+        ("Project", &draft.project),
+        ("Region", &draft.region),
+        ("Name", bucket_name),
+        (CLUSTER_TAG, target.name.as_str()),
+        (ROLE_TAG, "state"),
+    ];
+
+    draft.tags.clone().into_iter().chain(standard_tags.map(|(key, value)| (key.to_owned(), value.to_owned()))).collect()
 }
 
 impl RemoteState {
@@ -100,7 +105,7 @@ impl RemoteState {
             parameter_store_copy: None,
             data_key: None,
             etag: None,
-            is_missing: false,
+            is_record_missing: false,
         })
     }
 
@@ -179,7 +184,7 @@ impl RemoteState {
 
     /// Explains a rejected write: the record is missing, the lock was lost, or another operator has changed the record.
     pub(super) fn conflict_error(&self) -> CommandError {
-        if self.is_missing {
+        if self.is_record_missing {
             // A command takes the lock before its first change.
             let is_cluster_unchanged = self.status == LockStatus::NotHeld;
             let exit = if is_cluster_unchanged { Exit::Refused } else { Exit::Partial };
@@ -221,22 +226,28 @@ impl RemoteState {
         Ok(())
     }
 
-    /// Saves this directory's claim, and returns the lock to write to the record. Warns if it replaces an expired one.
+    /// Returns a lock for the record, with this directory as its owner. Warns if it replaces an expired one.
     fn prepare_lock(&self) -> Result<StateLock, CommandError> {
-        // The owner id includes this random number. Reusing the number of a killed command takes over its lock.
-        if load_json::<u64>(&self.target.dir, CLAIM_FILE)?.is_none() {
-            save_json(&self.target.dir, CLAIM_FILE, &rand::random::<u64>())?;
-        }
+        self.ensure_claim_file()?;
         let owner = self.owner()?;
         let holder = format!("{} as {}", journal_file::process_name(), self.connected.caller.arn);
         // Callers have already refused a live lock of another owner, so this one has expired.
         if let Some(expired) = self.record.lock.as_ref().filter(|lock| lock.owner != owner) {
-            let holder = expired.holder.escape_debug();
-            self.session.ui.warn(format!("warning: the lock of {holder} has expired; that change may be unfinished"));
+            let previous = expired.holder.escape_debug();
+            self.session.ui.warn(format!("warning: the lock of {previous} has expired; that change may be unfinished"));
         }
 
         // `write` sets the expiry.
         Ok(StateLock { owner, holder, since: journal_file::now_rfc3339(), expires_at: 0 })
+    }
+
+    /// Saves the random number that is part of this directory's owner id. A number that a killed command has left is
+    /// kept, so that this command takes over its lock.
+    fn ensure_claim_file(&self) -> Result<(), CommandError> {
+        if load_json::<u64>(&self.target.dir, CLAIM_FILE)?.is_none() {
+            save_json(&self.target.dir, CLAIM_FILE, &rand::random::<u64>())?;
+        }
+        Ok(())
     }
 
     async fn pause(&self) {
@@ -280,7 +291,7 @@ impl RemoteState {
         let next = self.next_record(change);
         let bytes = serde_json::to_vec(&next).expect("invariant: plain structs serialize");
 
-        let mut is_missing = false;
+        let mut is_record_missing = false;
         for _ in 0..WRITE_ATTEMPTS {
             let written = Box::pin(self.store.replace(self.clients(), self.etag.as_deref(), &bytes)).await;
             if let Some(etag) = written.map_err(|failure| self.call_error(&failure))? {
@@ -292,15 +303,15 @@ impl RemoteState {
 
             // S3 rejected the conditional write. A new bucket may fail to find the record for some minutes.
             let (current, etag) = self.read().await?;
-            is_missing = etag.is_none();
-            if is_missing {
+            is_record_missing = etag.is_none();
+            if is_record_missing {
                 self.pause().await;
                 continue;
             }
 
             if self.is_changed_by_other_operator(&current, etag.as_deref())? {
                 if self.status == LockStatus::NotHeld {
-                    // This error names the lock's holder, which the general one below cannot.
+                    // This error names the lock's holder, which `give_up_write` cannot.
                     self.refuse_locked(&current)?;
                 }
                 break;
@@ -310,11 +321,16 @@ impl RemoteState {
             self.etag = etag;
         }
 
+        Err(self.give_up_write(is_record_missing))
+    }
+
+    /// Marks a held lock as lost, and returns the error for a write that S3 has rejected.
+    fn give_up_write(&mut self, is_record_missing: bool) -> CommandError {
         if self.status == LockStatus::Held {
             self.status = LockStatus::Lost;
         }
-        self.is_missing = is_missing;
-        Err(self.conflict_error())
+        self.is_record_missing = is_record_missing;
+        self.conflict_error()
     }
 
     fn next_record(&self, change: impl FnOnce(&mut StateRecord)) -> StateRecord {

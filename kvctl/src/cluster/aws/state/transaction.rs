@@ -191,32 +191,41 @@ impl Transaction {
         Box::pin(self.remote.lock().await.publish()).await
     }
 
-    /// Records the binary of an `up` and publishes any changes. With `shares`, the secrets are shared from now on.
-    pub(crate) async fn record_up(&self, connected: &AwsConnection, shares: bool) -> Result<(), CommandError> {
+    /// Records the programs that `up` deploys, shares the secrets if `starts_sharing`, and publishes any changes.
+    pub(crate) async fn record_up(&self, connected: &AwsConnection, starts_sharing: bool) -> Result<(), CommandError> {
         let mut remote = self.remote.lock().await;
         let binary_digest = &connected.binary.1;
         binaries::record_binary(&remote.target, Some(binary_digest))?;
         binaries::record_job_programs(&remote.target, connected.job_digests())?;
 
-        // Sharing by default is skipped if permissions are missing. With `share_secrets: true`, that is an error.
-        let is_required = remote.target.network.draft().share_secrets == Some(true);
-        let can_write_record = remote.status != LockStatus::Unavailable;
-        if shares && (is_required || can_write_record) {
-            let kms_key = None;
-            let shared = Box::pin(remote.share(kms_key)).await?;
-            match shared {
-                Err(failure) if failure.class == FailureClass::Denied && !is_required => {
-                    let action = &failure.action;
-                    let dir = remote.target.dir.root().display();
-                    remote.session.ui.warn(format!(
-                        "warning: the CA key and the admin token stay on this machine, because {action} is not \
-                         allowed\n         keep a copy of {dir}, or update the IAM policy and run: kvctl cluster share"
-                    ));
-                }
-                other => other.map_err(|failure| remote.call_error(&failure))?,
-            }
+        if starts_sharing {
+            Self::start_sharing(&mut remote).await?;
         }
         Box::pin(remote.publish()).await
+    }
+
+    /// Shares the secrets. If this identity may not create the bucket or the key, they stay on this machine, which is
+    /// an error only if the specification has `share_secrets: true`.
+    async fn start_sharing(remote: &mut RemoteState) -> Result<(), CommandError> {
+        let is_required = remote.target.network.draft().share_secrets == Some(true);
+        let can_write_record = remote.status != LockStatus::Unavailable;
+        if !can_write_record && !is_required {
+            return Ok(());
+        }
+
+        let kms_key = None;
+        let Err(failure) = Box::pin(remote.share(kms_key)).await? else { return Ok(()) };
+        if is_required || failure.class != FailureClass::Denied {
+            return Err(remote.call_error(&failure));
+        }
+
+        let action = &failure.action;
+        let dir = remote.target.dir.root().display();
+        remote.session.ui.warn(format!(
+            "warning: the CA key and the admin token stay on this machine, because {action} is not \
+             allowed\n         keep a copy of {dir}, or update the IAM policy and run: kvctl cluster share"
+        ));
+        Ok(())
     }
 
     /// Takes the lock for the last steps of `down`, unless the cluster has no record.

@@ -89,19 +89,28 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
     };
     checks.extend(token_expiry::doctor_checks(&target.dir));
 
-    // Nodes that know of no backup cannot detect that one is overdue, so a check of the bucket replaces theirs.
-    let nodes_report_backup = health.as_ref().and_then(HealthDocument::last_backup).is_some();
+    replace_backup_check(session, &target, health.as_ref(), &mut checks).await;
+    checks
+}
+
+/// Replaces the nodes' backup check with a check of the bucket if they know of no backup, because they then cannot
+/// detect that one is overdue. The bucket can be found only if the cluster's account is recorded.
+async fn replace_backup_check(
+    session: &Session,
+    target: &AwsTarget,
+    health: Option<&HealthDocument>,
+    checks: &mut Vec<DoctorCheck>,
+) {
+    let nodes_report_backup = health.and_then(HealthDocument::last_backup).is_some();
     if target.network.has_backups()
         && !nodes_report_backup
         && let Some(location) = &target.pinned
     {
-        let newest = Box::pin(backups::find_newest(session, &target, &location.account)).await;
+        let newest = Box::pin(backups::find_newest(session, target, &location.account)).await;
         checks.retain(|check| check.check != "backup");
-        let keys = health.as_ref().map_or(KeyPresence::Unknown, key_presence);
+        let keys = health.map_or(KeyPresence::Unknown, key_presence);
         checks.push(backups::check(newest, keys, clock::wall_seconds()));
     }
-
-    checks
 }
 
 /// Returns the checks of the nodes and their health document, or `None` if the cluster has no instance.
@@ -117,7 +126,8 @@ async fn check_nodes(
 }
 
 /// Grades the health by what AWS shows. That can prove a fault, but only the nodes know of all warnings.
-/// Returns `None` for a cluster that was taken down. `nodes_error` says why the nodes could not be asked.
+/// Returns `None` for a cluster that was taken down. `nodes_error` says why the nodes could not be asked; it is
+/// `None` if no instance was found.
 async fn check_resources(
     session: &Session,
     target: &AwsTarget,

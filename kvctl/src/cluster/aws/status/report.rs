@@ -133,13 +133,10 @@ impl AwsStatus {
             Err(error) => self.nodes_not_asked = Some(error.message().to_owned()),
         }
 
-        let expiries = unreported_expiries(target, self.nodes.as_ref());
-        if self.verdict.exit == Exit::Ok && !expiries.is_empty() {
-            self.verdict = AwsVerdict::DEGRADED;
-        }
-        self.reasons.extend(expiries);
+        self.add_certificate_expiries(target);
 
         // The reasons about the service go before those about the resources.
+        // An estimate needs all resources, because an instance that could not be read would count as stopped.
         let has_read_all_resources = observed.unseen.is_empty();
         if let Some(nodes) = &self.nodes {
             self.verdict = self.verdict.with_nodes(nodes);
@@ -152,6 +149,15 @@ impl AwsStatus {
             }
             self.estimate = Some(estimate);
         }
+    }
+
+    /// Adds the expiring certificates that no node has reported. They make a healthy cluster degraded.
+    fn add_certificate_expiries(&mut self, target: &AwsTarget) {
+        let expiries = unreported_expiries(target, self.nodes.as_ref());
+        if self.verdict.exit == Exit::Ok && !expiries.is_empty() {
+            self.verdict = AwsVerdict::DEGRADED;
+        }
+        self.reasons.extend(expiries);
     }
 
     /// Returns the verdict with its reasons. Without any, it quotes the nodes' summary, or else the evidence from AWS.
@@ -189,17 +195,9 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     let observed = &observation.observed;
 
     let rows = resource_kind_rows(&connected, &observation);
-    let mut maintenance = MaintenanceReport::read(connected.cloud.clients(), &target.network, observed).await;
-    if !is_absent(observed) {
-        Box::pin(alerts::add_notices(&mut maintenance, &target.network, &connected)).await;
-        alerts::add_unconfirmed_notice(&mut maintenance, observed);
-    }
+    let maintenance = read_maintenance(target, &connected, observed).await;
 
-    let mut reasons = describe_resource_problems(&rows, &observation, lost_data::is_lost(target, observed)?);
-    reasons
-        .extend(maintenance.notices.iter().filter(|notice| notice.is_failure()).map(|notice| notice.message.clone()));
-    let verdict = evaluate_resources(&rows, &observation, &maintenance);
-    let mut status = AwsStatus { verdict, reasons, nodes: None, nodes_not_asked: None, estimate: None };
+    let mut status = status_of_resources(target, &rows, &observation, &maintenance)?;
     if !is_absent(observed) {
         status.add_service(session, target, observed).await;
     }
@@ -227,6 +225,36 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
         print_details(session, &document, nodes)
     })?;
     Ok(status.verdict.exit)
+}
+
+/// Returns the verdict and the reasons that follow from the resources alone, before the nodes are asked.
+fn status_of_resources(
+    target: &AwsTarget,
+    rows: &[ResourceKindRow],
+    observation: &ObservedPlan,
+    maintenance: &MaintenanceReport,
+) -> Result<AwsStatus, CommandError> {
+    let is_data_lost = lost_data::is_lost(target, &observation.observed)?;
+    let mut reasons = describe_resource_problems(rows, observation, is_data_lost);
+    let failures = maintenance.notices.iter().filter(|notice| notice.is_failure());
+    reasons.extend(failures.map(|notice| notice.message.clone()));
+
+    let verdict = evaluate_resources(rows, observation, maintenance);
+    Ok(AwsStatus { verdict, reasons, nodes: None, nodes_not_asked: None, estimate: None })
+}
+
+/// Reads the maintenance notices from AWS. A cluster that is deployed also gets the notices about its alerts.
+async fn read_maintenance(
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    observed: &ObservedCluster,
+) -> MaintenanceReport {
+    let mut maintenance = MaintenanceReport::read(connected.cloud.clients(), &target.network, observed).await;
+    if !is_absent(observed) {
+        Box::pin(alerts::add_notices(&mut maintenance, &target.network, connected)).await;
+        alerts::add_unconfirmed_notice(&mut maintenance, observed);
+    }
+    maintenance
 }
 
 /// Returns the load balancer's URL. A failed read is only a note, because the verdict does not depend on it.
@@ -288,6 +316,13 @@ fn print_details(
         print_kinds(session, &report.kinds)?;
     }
 
+    print_closing_notes(session, report);
+    Ok(())
+}
+
+/// Prints what could not be checked, and the command to run next.
+fn print_closing_notes(session: &Session, report: &AwsStatusReport<'_>) {
+    let ui = &session.ui;
     report.maintenance.unread.iter().for_each(|why| ui.note(why));
     if let Some(why) = report.nodes_not_asked {
         ui.note(format!("the nodes were not asked: {why}"));
@@ -297,7 +332,6 @@ fn print_details(
     } else if !report.differences.is_empty() {
         ui.note("to see the effect: kvctl verify; to repair it: kvctl cluster up");
     }
-    Ok(())
 }
 
 fn print_kinds(session: &Session, rows: &[ResourceKindRow]) -> Result<(), CommandError> {
@@ -361,26 +395,33 @@ fn resource_kind_rows(connected: &AwsConnection, observation: &ObservedPlan) -> 
     desired_counts.iter().map(row).collect()
 }
 
-fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPlan, is_lost: bool) -> Vec<String> {
+/// Returns the reasons for the verdict on the resources: denied reads, lost or leftover data, and counts of problems.
+fn describe_resource_problems(rows: &[ResourceKindRow], observation: &ObservedPlan, is_data_lost: bool) -> Vec<String> {
     let ObservedPlan { observed, plan, .. } = observation;
     let mut reasons: Vec<String> =
         observed.unseen.iter().map(|unseen| format!("{} was refused: {}", unseen.action, unseen.reason)).collect();
     let existing_count = existing_kinds(observed).count();
-    if is_lost {
+    if is_data_lost {
         reasons.push(format!("its data is lost: {}", lost_data::EVIDENCE));
     } else if existing_count > 0 && is_absent(observed) {
         let kept = crate::ui::pluralize(existing_count, "resource");
         reasons.push(format!("only its data remains ({kept}); kvctl cluster up reuses it"));
     }
 
+    reasons.extend(describe_problem_counts(rows, plan));
+    reasons
+}
+
+/// Returns a phrase such as "2 missing" for each problem that at least one resource has.
+fn describe_problem_counts(rows: &[ResourceKindRow], plan: &Plan) -> Vec<String> {
     let missing: usize = rows.iter().map(|row| row.desired - row.existing).sum();
     // The changes are counted in the plan, because an extra resource may be of a kind that has no row.
     let changed = plan.steps.iter().filter(|step| changes_existing(&step.action)).count();
     let blocked = describe_blockers(plan).len();
     let waiting: usize = rows.iter().map(|row| row.not_ready.len()).sum();
+
     let counts = [(missing, "missing"), (changed, "not as desired"), (waiting, "not ready"), (blocked, "blocked")];
-    reasons.extend(counts.iter().filter(|(count, _)| *count > 0).map(|(count, state)| format!("{count} {state}")));
-    reasons
+    counts.iter().filter(|(count, _)| *count > 0).map(|(count, state)| format!("{count} {state}")).collect()
 }
 
 fn evaluate_resources(

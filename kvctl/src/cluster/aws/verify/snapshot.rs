@@ -36,6 +36,9 @@ pub(crate) async fn all_groups(
     let clients = clients.map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))?;
     let failed = |failure| failure::from_call(&failure, &network, CommandStage::Untouched);
     let account = clients.caller().await.map_err(failed)?.account;
-    let (inventory, refused) = aws::read_group_inventory(&clients).await.map_err(failed)?;
-    Ok((inventory, refused, format!(" in {account}/{}", network.region()), clients.log().count()))
+    let (inventory, denied_queries) = aws::read_group_inventory(&clients).await.map_err(failed)?;
+
+    let headline_suffix = format!(" in {account}/{}", network.region());
+    let call_count = clients.log().count();
+    Ok((inventory, denied_queries, headline_suffix, call_count))
 }

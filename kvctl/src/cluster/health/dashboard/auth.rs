@@ -80,7 +80,8 @@ impl DashboardAuth {
         format!("http://127.0.0.1:{}/?once={}", self.port, self.ticket)
     }
 
-    /// Authorises a request. `age` is the time since the link was created. The ticket's first use invalidates it.
+    /// Authorises a request by its cookie, or at `/` by the one-time ticket in the printed link. `age` is the time
+    /// since that link was created.
     pub(super) fn authorize<B>(&self, request: &Request<B>, age: Duration) -> Result<DashboardRoute, RejectedRequest> {
         let uri = request.uri();
         let headers = request.headers();
@@ -94,11 +95,7 @@ impl DashboardAuth {
         let cookie = format!("kvctl-{}={}", self.port, self.cookie_secret);
         let is_signed_in = has_cookie(headers, &cookie);
         if uri.path() == "/" {
-            let ticket = uri.query().and_then(|query| query.strip_prefix("once="));
-            let is_valid_ticket = ticket.is_some_and(|ticket| ticket == self.ticket) && age < LINK_LIFETIME;
-            // The ticket is the secret in the printed link. Only the first request to redeem it gets `true`.
-            let redeem_ticket = || !self.ticket_used.swap(true, Ordering::SeqCst);
-            if is_signed_in || (is_valid_ticket && redeem_ticket()) {
+            if is_signed_in || self.redeem_ticket(uri.query(), age) {
                 return Ok(DashboardRoute::SignIn { cookie });
             }
             return Err(NO_COOKIE);
@@ -107,6 +104,18 @@ impl DashboardAuth {
             return Err(NO_COOKIE);
         }
         route(uri.path(), uri.query()).ok_or(UNKNOWN_PATH)
+    }
+
+    /// Uses up the ticket, the secret in the printed link. Returns false if `query` lacks it, or it is expired or used.
+    fn redeem_ticket(&self, query: Option<&str>, link_age: Duration) -> bool {
+        let ticket = query.and_then(|query| query.strip_prefix("once="));
+        let is_valid = ticket.is_some_and(|ticket| ticket == self.ticket) && link_age < LINK_LIFETIME;
+        if !is_valid {
+            return false;
+        }
+
+        let was_used = self.ticket_used.swap(true, Ordering::SeqCst);
+        !was_used
     }
 }
 
@@ -134,6 +143,7 @@ fn route(path: &str, query: Option<&str>) -> Option<DashboardRoute> {
     Some(route)
 }
 
+/// Whether there is exactly one `Host` header, and it names a loopback host, with or without a port.
 fn has_loopback_host(headers: &HeaderMap) -> bool {
     let mut hosts = headers.get_all(header::HOST).iter();
     let Some(Ok(host)) = hosts.next().map(http::HeaderValue::to_str) else { return false };

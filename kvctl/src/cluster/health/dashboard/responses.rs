@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Bytes;
-use kvclient::{Error, Options};
+use kvclient::{Client, Error, Options};
 use kvnode_api::types::ClusterDocument;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -47,13 +47,7 @@ impl<'a> DashboardBackend<'a> {
     }
 
     pub(super) async fn respond(&self, route: DashboardRoute) -> DashboardResponse {
-        // A single endpoint may lead to a node outside the ring, so questions about the ring are relayed to a member.
-        let mut client = self.endpoints.client();
-        if client.endpoints().len() == 1
-            && matches!(route, DashboardRoute::Ring | DashboardRoute::RingHistory | DashboardRoute::Partitions)
-        {
-            client = relay::prefer_ring_member(client.clone()).await.unwrap_or(client);
-        }
+        let client = self.client_for(&route).await;
 
         match route {
             DashboardRoute::SignIn { cookie } => sign_in_response(&cookie),
@@ -77,6 +71,18 @@ impl<'a> DashboardBackend<'a> {
             DashboardRoute::Partitions => forward_result(client.partitions().await),
             DashboardRoute::Explain(key) => forward_result(client.explain(&key, Options::default()).await),
         }
+    }
+
+    /// Returns the client that queries the nodes for `route`. A single endpoint may lead to a node outside the ring, so
+    /// queries about the ring are then relayed to a member, if one can be found.
+    async fn client_for(&self, route: &DashboardRoute) -> Client {
+        let client = self.endpoints.client();
+        let is_about_ring =
+            matches!(route, DashboardRoute::Ring | DashboardRoute::RingHistory | DashboardRoute::Partitions);
+        if is_about_ring && client.endpoints().len() == 1 {
+            return relay::prefer_ring_member(client.clone()).await.unwrap_or(client);
+        }
+        client
     }
 
     /// Fetches the cluster's health, and updates the endpoints from it.
