@@ -322,7 +322,7 @@ async fn run_phases(
         return Err(interrupted_after_repair(&task));
     }
 
-    sleep_interruptibly(session, &task, "in sync again", plan.drill.margin).await;
+    sleep_interruptibly(session, &task, "measuring traffic after the repair", plan.drill.margin).await;
     timeline.ended = load.elapsed();
     task.done("repaired");
     Ok((timeline, fault_description))
