@@ -54,7 +54,6 @@ impl LocalUpRun<'_> {
         for node in serving {
             self.await_all_ready(node, clients, started).await?;
             self.restart_one(node, settings, clients, started).await?;
-            self.update_context()?;
         }
         Ok(())
     }
@@ -102,7 +101,8 @@ impl LocalUpRun<'_> {
         started.push(self.start(node, settings)?);
         // The restart may have changed the node's API port.
         clients.renew(dir, node)?;
-        self.await_response(node, clients, started, &task, begun).await
+        self.await_response(node, clients, started, &task, begun).await?;
+        self.update_context()
     }
 
     /// Updates the cluster's context, if it has one, with the current API endpoints.
