@@ -106,7 +106,7 @@ fn operation_to_line(operation: &Operation) -> Line {
     };
     let expected = if let RecordedKind::Swap { expected, .. } = operation.kind { expected } else { None };
     let expiry_window = match operation.kind {
-        RecordedKind::PutUntil { fades: earliest, ends: latest, .. } => Some((earliest, latest)),
+        RecordedKind::PutUntil { fades, ends, .. } => Some((fades, ends)),
         _ => None,
     };
 

@@ -142,12 +142,15 @@ impl ClusterHandle {
         if matches!(error.exit(), Exit::Ok | Exit::Usage | Exit::Interrupted) {
             return error;
         }
-        let expired = target.and_then(|target| {
+
+        let expiry_hint = target.and_then(|target| {
             let cluster = Self::recorded(session, target).ok()?;
             let (cause, advice) = certificates::describe_expired(cluster.dir(), &cluster.certificate_plan())?;
-            Some(session.ui.caller.complete(&format!("in cluster {}, {cause}; {advice}", cluster.dir().cluster())))
+            let hint = format!("in cluster {}, {cause}; {advice}", cluster.dir().cluster());
+            // The advised command needs this invocation's options to reach the same cluster.
+            Some(session.ui.caller.complete(&hint))
         });
-        match expired {
+        match expiry_hint {
             Some(hint) => error.hint(hint),
             None if certificates::reports_expiry(&error.render()) => error.hint(certificates::REMOTE_EXPIRY_ADVICE),
             None => error,

@@ -91,8 +91,8 @@ pub(super) fn decode_filter(reader: &mut Reader) -> Result<KeyFilter, Malformed>
     KeyFilter::from_parts(reader.u64(what)?, &reader.u16_bytes(what)?).ok_or(Malformed { what })
 }
 
-/// Appends a page, a bitmap of the entries that the replica confirms as its current versions, and the attached records,
-/// each after the index of its entry.
+/// Appends a plain page, then what only a confirmed one has: its count of skipped entries, the epoch and bitmap of the
+/// entries that the replica confirms as current, and the attached records, each after the index of its entry.
 pub(super) fn put_confirmed_page(out: &mut BytesMut, reply: &ConfirmedPage) -> Result<(), TooLarge> {
     put_page(out, &reply.page)?;
     out.put_u16(reply.page.skipped);

@@ -128,7 +128,7 @@ pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         CHANGES => decode_page(reader).map(PeerReply::Changes),
         CONFIRMED_CHANGES => decode_confirmed_page(reader).map(PeerReply::ConfirmedChanges),
         DIGESTS => decode_digests(reader).map(PeerReply::Digests),
-        PACE => reader.u8("rest").map(PeerReply::Pace),
+        PACE => reader.u8("pause factor").map(PeerReply::Pace),
         GOSSIP_EXCHANGE => Ok(PeerReply::GossipExchange(reader.rest())),
         REPORT => Ok(PeerReply::Report(reader.rest())),
         UPDATE => Ok(PeerReply::Update(reader.rest())),

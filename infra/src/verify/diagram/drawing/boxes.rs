@@ -51,7 +51,7 @@ pub(super) fn draw_areas(canvas: &mut Canvas, scene: &Scene, layout: &Layout) {
     draw_frame(canvas, "vpc", layout.vpc, &scene.vpc);
     draw_icon(canvas, CLOUD, point(layout.content.x, layout.vpc.y + VPC_TITLE_TOP));
     let title = point(layout.content.x + ICON_COLUMN_WIDTH, layout.vpc.y + VPC_TITLE_TOP);
-    draw_text(canvas, &scene.vpc, title, layout.networks_x - title.x - GAP_BEFORE_WIRE, NO_CLASS);
+    draw_text(canvas, &scene.vpc, title, layout.networks_wire_x - title.x - GAP_BEFORE_WIRE, NO_CLASS);
 
     for (zone, place) in scene.zones.iter().zip(&layout.zones) {
         canvas.rect("zone", place.frame, ZONE_CORNER_RADIUS);

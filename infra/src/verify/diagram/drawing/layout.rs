@@ -54,8 +54,8 @@ pub(super) struct Layout {
     /// The height at which wires run between the internet gateway and the sides of the VPC.
     pub(super) crossing_y: i32,
     /// The horizontal positions of the wires from the private networks and the VPC to the load balancer.
-    pub(super) networks_x: i32,
-    pub(super) vpc_clients_x: i32,
+    pub(super) networks_wire_x: i32,
+    pub(super) vpc_clients_wire_x: i32,
     /// The top of the labels on the wires between the nodes and what is above them.
     pub(super) middle_labels_y: i32,
     /// How far the titles reach into a zone.
@@ -160,7 +160,7 @@ impl Layout {
         let center = self.free_x(self.content.center().x);
         // The wire from the private networks comes down to the right of the VPC's title.
         let vpc_title_width = (text_width(&scene.vpc) + ICON_AND_GAPS_WIDTH).clamp(MIN_TITLE_WIDTH, MAX_TITLE_WIDTH);
-        self.networks_x = self.free_x(self.content.x + vpc_title_width);
+        self.networks_wire_x = self.free_x(self.content.x + vpc_title_width);
         if scene.internet.is_none() && scene.networks.is_none() {
             return top;
         }
@@ -168,7 +168,7 @@ impl Layout {
         let height = card_height(scene.internet.as_ref()).max(card_height(scene.networks.as_ref()));
         self.internet = Rect { x: center - INTERNET_WIDTH / 2, y: top, width: INTERNET_WIDTH, height };
         self.networks =
-            Rect { x: self.vpc.x, y: top, width: self.networks_x + CARD_WIDTH_PAST_WIRE - self.vpc.x, height };
+            Rect { x: self.vpc.x, y: top, width: self.networks_wire_x + CARD_WIDTH_PAST_WIRE - self.vpc.x, height };
         let has_labels_above_vpc = |link| {
             matches!(link, Link::ToBalancer(Origin::Internet | Origin::Networks) | Link::ToNodes(Origin::Networks))
         };
@@ -211,10 +211,11 @@ impl Layout {
         const ROOM_AROUND_LABELS: i32 = 14;
 
         let height = card_height(scene.vpc_clients.as_ref());
-        let x = (self.networks_x + GAP_AFTER_NETWORKS_WIRE).max(self.content.center().x - MAX_DISTANCE_FROM_CENTER);
+        let x =
+            (self.networks_wire_x + GAP_AFTER_NETWORKS_WIRE).max(self.content.center().x - MAX_DISTANCE_FROM_CENTER);
         let y = if scene.internet.is_some() { below_internet_wires } else { self.vpc.y + TOP_MARGIN };
         self.vpc_clients = Rect { x, y, width: VPC_CLIENTS_WIDTH, height };
-        self.vpc_clients_x =
+        self.vpc_clients_wire_x =
             self.free_x(x + VPC_CLIENTS_WIDTH / 2).clamp(x + MIN_WIRE_INSET, x + VPC_CLIENTS_WIDTH - MIN_WIRE_INSET);
         y + height + stack_height(scene, |link| link == Link::ToBalancer(Origin::Vpc)) + ROOM_AROUND_LABELS
     }

@@ -56,8 +56,8 @@ fn course(link: Link, wire: &Wire, scene: &Scene, layout: &Layout) -> Course {
     };
     match link {
         Link::ToBalancer(Origin::Internet) => downwards(layout.internet.center().x, layout.internet, layout.balancer),
-        Link::ToBalancer(Origin::Networks) => downwards(layout.networks_x, layout.networks, layout.balancer),
-        Link::ToBalancer(Origin::Vpc) => downwards(layout.vpc_clients_x, layout.vpc_clients, layout.balancer),
+        Link::ToBalancer(Origin::Networks) => downwards(layout.networks_wire_x, layout.networks, layout.balancer),
+        Link::ToBalancer(Origin::Vpc) => downwards(layout.vpc_clients_wire_x, layout.vpc_clients, layout.balancer),
         Link::ToNodes(Origin::Vpc) => from_vpc_hosts(layout),
         Link::ToNodes(Origin::Internet) => from_internet(scene, layout),
         Link::ToNodes(Origin::Networks) => from_private_networks(layout),
@@ -110,7 +110,7 @@ fn from_internet(scene: &Scene, layout: &Layout) -> Course {
 
     // The labels stay to the left of the wire from the private networks, which crosses this one.
     let is_crossed = scene.wires.contains_key(&Link::ToBalancer(Origin::Networks));
-    let right = if is_crossed { layout.networks_x } else { start.x };
+    let right = if is_crossed { layout.networks_wire_x } else { start.x };
     let labels = LabelPlace::Along { left: corner.x, right, y: corner.y };
     Course::of(vec![start, point(start.x, corner.y), corner, point(corner.x, end.y), end], labels)
 }
