@@ -1,5 +1,5 @@
 //! The configurations of `docs/operations/load-balancers`, run by haproxy and nginx in front of nodes that are
-//! restarted one after another. Only their addresses and file paths are changed.
+//! briefly paused, and then restarted one after another. Only their addresses and file paths are changed.
 //!
 //! No request may fail, curl must behave as it does against a node, and a watcher must see every final value.
 
@@ -27,6 +27,7 @@ use super::workload::StopFlag;
 
 const CLIENTS: usize = 16;
 const PAUSE: Duration = Duration::from_millis(20);
+const STALL: Duration = Duration::from_millis(1800);
 
 /// A load balancer process that is killed on drop.
 struct BalancerProcess {
@@ -113,6 +114,14 @@ async fn run_client(mut client: KeepAliveClient, number: usize, stop: StopFlag, 
     }
 }
 
+/// Pauses all nodes at once, as a busy machine does. The load balancer must keep them in service.
+async fn stall_all_nodes(cluster: &mut ProcessCluster) {
+    (0..cluster.nodes.len()).for_each(|index| cluster.pause(index));
+    clock::sleep(STALL).await;
+    (0..cluster.nodes.len()).for_each(|index| cluster.resume(index));
+    await_in_sync(cluster).await;
+}
+
 async fn check_restarts_behind(program: &str) {
     let mut cluster = ProcessCluster::start().await;
     await_in_sync(&cluster).await;
@@ -141,6 +150,8 @@ async fn check_restarts_behind(program: &str) {
         mirror.follow(&end).await;
         drop(watched.0.send(mirror));
     });
+
+    stall_all_nodes(&mut cluster).await;
     for index in 0..cluster.nodes.len() {
         restart(&mut cluster, index).await;
         let failures = failures.lock().clone();
