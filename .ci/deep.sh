@@ -12,11 +12,11 @@
 #   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
 #   churn       sessions, locks and rate limits through many GC cycles   70   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
-#   upgrade     from 0.5.0 and back; the tests and clients since 0.3.0   35  kvnode, kvctl/src/data, wire and stored formats
+#   upgrade     from 0.5.0 and back; the tests and clients since 0.3.0   25  kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
 #   terraform   each module, terraform/ by hand, between the two engines 120  terraform, infra/src/terraform
 #   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
-#   differential `verify --changes` against what both tools really apply   40 infra/src/verify/{exposure,terraform}
+#   differential `verify --changes` against what both tools really apply   15 infra/src/verify/{exposure,terraform}
 #   sweep       kvctl killed after each of its calls                       30 infra/src/apply
 #   mixtures    200 mixtures of faults                                     30 infra/src/apply
 #   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks

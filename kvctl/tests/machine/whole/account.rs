@@ -19,7 +19,7 @@ use crate::{emulator, needs};
 const ENDPOINT: &str = "http://127.0.0.1:5000";
 /// The group id by which the firewall matches the operator's processes.
 const OPERATOR_GROUP: &str = "4243";
-/// The timeout for one command. The full scenario with Terraform takes 15 minutes.
+/// The timeout for one command. The full scenario with Terraform takes 35 minutes on a busy machine.
 const RUN_TIMEOUT: Duration = Duration::from_secs(3600);
 const TICK: Duration = Duration::from_millis(250);
 
