@@ -8,10 +8,31 @@ DESCRIPTION = re.compile(r"[a-zA-Z0-9. _\-:/()#,@\[\]+=&;{}!$*]{0,255}")
 LAST_ENTRY = 32767
 
 
+def _allow_updates_without_ports() -> None:
+    """AWS wants no ports in a rule for all protocols, and Terraform sends none, but moto demands them in an update."""
+    from moto.ec2.models.security_groups import SecurityGroupBackend
+
+    original = SecurityGroupBackend.modify_security_group_rules
+
+    def modify(backend, group_id, rules):
+        portless = [rule_id for rule_id, rule in rules.items() if rule.get("IpProtocol") == "-1"]
+        for rule_id in portless:
+            rules[rule_id].update(FromPort=-1, ToPort=-1)
+        original(backend, group_id, rules)
+
+        # moto stores a new rule of this kind without ports, and compares rules by them.
+        for rule_id in portless:
+            stored = backend.get_security_group_by_name_or_id(group_id).get_rule(rule_id)
+            stored.from_port = stored.to_port = None
+
+    SecurityGroupBackend.modify_security_group_rules = modify
+
+
 def install() -> None:
     """Makes rules that name a group keep their description, and be the same with another one."""
     from moto.ec2.models.security_groups import SecurityGroupRule
 
+    _allow_updates_without_ports()
     same = SecurityGroupRule.__eq__
     SecurityGroupRule.description = property(
         lambda rule: rule.ip_range.get("Description") or rule.source_group.get("Description")
