@@ -222,7 +222,10 @@ impl Storage {
         let mut removal_batch_bytes = 0;
         for (row, stored) in rows.map_err(|error| self.scan_error(error))? {
             page.scanned += 1;
-            let Some(key) = keyspace::key_of_row(&row) else { continue };
+            let Some(key) = keyspace::key_of_row(&row) else {
+                page.corrupt += 1;
+                continue;
+            };
             match record::decode(&row, &stored) {
                 Ok(head) => match examine(&key, head.version) {
                     Some(Candidate { stamp, is_due: true }) => {
@@ -236,12 +239,15 @@ impl Storage {
                 Err(_) => page.corrupt += 1,
             }
 
-            if page.scanned == limit || removal_batch_bytes >= MAX_SELECTED_BYTES {
-                page.last = Some(key);
-                break;
+            page.last = Some(key);
+            if removal_batch_bytes >= MAX_SELECTED_BYTES {
+                return Ok(page);
             }
         }
 
+        if page.scanned < limit {
+            page.last = None;
+        }
         Ok(page)
     }
 

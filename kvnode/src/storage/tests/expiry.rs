@@ -1,6 +1,8 @@
 //! Reclaiming expired values and collecting tombstones frees their space and changes nothing else.
 
 use super::*;
+use crate::storage::engine::{Batch, Store};
+use crate::storage::format::keyspace;
 use crate::storage::{ExpiryScan, Sweep, VoteCutoff};
 use protocol::id::EpochNumber;
 use protocol::register::acceptor::{Ballot, OperationId, Proposal};
@@ -42,6 +44,27 @@ fn expired_value_becomes_tombstone_and_renewed_one_stays() {
         let found = scrub(&storage).expect("readable");
         assert_eq!((found.damaged, found.lost), (0, false), "the sums know of it");
     });
+}
+
+#[test]
+fn sweep_continues_after_a_page_that_ends_in_a_corrupt_row_name() {
+    let memory = MemoryStore::new();
+    let storage = open_memory(&memory);
+    for name in ["a", "c"] {
+        write(&storage, &key(name), &expiring_value(5, 10, 7)).expect("written");
+    }
+    let overlong_row = [&keyspace::record_row(PARTITION, &key("b"))[..], &[0; Key::MAX_BYTES]].concat();
+    let mut batch = Batch::default();
+    batch.put(Bytes::from(overlong_row), Bytes::new());
+    memory.apply(batch).expect("memory");
+
+    let (sender, receiver) = channel();
+    let sweep = Sweep::ExpiredValues { expired_by: u64::MAX / 2 };
+    storage.sweep(sweep, PARTITION, &[], 2, move |page| drop(sender.send(page)));
+    let page = receiver.recv_timeout(COMPLETION_TIMEOUT).expect("a completion").expect("swept");
+
+    assert_eq!(page.last, Some(key("a")));
+    assert_eq!(page.corrupt, 1);
 }
 
 /// Collects the tombstones up to this time.
