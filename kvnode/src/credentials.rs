@@ -318,7 +318,7 @@ fn read_generated_ca(dir: &Path, files: &CredentialPaths) -> Option<CertificateA
     let certificate = read_public("the CA certificate", &files.credentials.ca_file).ok()?;
     let key = read_public("the CA key", &dir.join("ca.key")).ok()?;
     let ca = CertificateAuthority::from_pem(&certificate, &key).ok()?;
-    (ca.facts().matches_key(&key) == Some(true) && ca.facts().not_after > now_seconds()).then_some(ca)
+    (ca.check_key().is_ok() && ca.facts().not_after > now_seconds()).then_some(ca)
 }
 
 fn make_missing_secrets(files: &CredentialPaths) -> Result<(), Error> {

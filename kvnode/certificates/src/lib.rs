@@ -162,7 +162,8 @@ impl CertificateAuthority {
     }
 
     /// Refuses a key of another CA, because no peer would trust its signatures.
-    fn check_key(&self) -> Result<(), Error> {
+    #[doc(hidden)]
+    pub fn check_key(&self) -> Result<(), Error> {
         if self.facts.matches_key(&self.issued.key_pem) == Some(false) {
             return Err(Error::MismatchedCaKey);
         }

@@ -83,6 +83,6 @@ fn generated_issuer(dir: &Path, certificate: &CertificateFacts) -> Result<Option
     let ca = CertificateAuthority::from_pem(&ca_pem, &ca_key)?;
 
     // A generated CA file holds exactly one certificate, which belongs to the key beside it.
-    let is_generated = ca.facts().matches_key(&ca_key) == Some(true) && CertificateFacts::all(&ca_pem).count() == 1;
+    let is_generated = ca.check_key().is_ok() && CertificateFacts::all(&ca_pem).count() == 1;
     Ok((is_generated && certificate.names_issuer(ca.facts())).then_some(ca))
 }

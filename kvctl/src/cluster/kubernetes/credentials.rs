@@ -110,7 +110,7 @@ fn issue_certificate(
     let Release { ca_secret, hosts, .. } = release;
     let unusable = |error: certificates::Error| unusable_ca_error(ca_secret, &error);
     let issuer = CertificateAuthority::from_pem(bundle, key).map_err(unusable)?;
-    if issuer.facts().matches_key(key) != Some(true) {
+    if issuer.check_key().is_err() {
         return Err(CommandError::usage(format!(
             "in the Secret {ca_secret}, tls.key matches no certificate of tls.crt"
         )));

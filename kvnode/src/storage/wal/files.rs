@@ -37,7 +37,7 @@ pub(super) struct WalFiles {
     pub(super) fail_syncs: bool,
 }
 
-/// What the two files hold when the store opens.
+/// The contents of the two log files when the store opens.
 struct LogContents {
     /// At most one run for each file, the older first.
     runs: Vec<UnflushedRun>,
