@@ -185,6 +185,9 @@ impl TerraformChanges {
             if !change.because.is_empty() {
                 line.push_str(&format!("  (replaced because of {})", change.because.join(", ")));
             }
+            if change.duplicates_tainted {
+                line.push_str("  (half created: `up` completes it, and only a saved plan replaces it)");
+            }
             text.push_str(&line);
             text.push('\n');
         }
@@ -208,10 +211,11 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
     let is_tainted = text("action_reason") == "replace_because_tainted";
     let creates_successor_first = actions == ["create", "delete"];
     let replace_paths = value.pointer("/change/replace_paths").and_then(Value::as_array);
+    let name = first_attribute(value, &["tags/Name", "name", "bucket"]);
     Some(TerraformResourceChange {
         address: text("address"),
-        name: first_attribute(value, &["tags/Name", "name", "bucket", "id"]).unwrap_or_default().to_owned(),
-        is_unnamed: first_attribute(value, &["tags/Name", "name", "bucket"]).is_none(),
+        name: name.or_else(|| first_attribute(value, &["id"])).unwrap_or_default().to_owned(),
+        is_unnamed: name.is_none(),
         destructive: is_destroyed && STATEFUL_TYPES.contains(&kind.as_str()),
         disruptive: is_destroyed && DISRUPTIVE_TYPES.contains(&kind.as_str()),
         deed: action,
@@ -283,6 +287,23 @@ mod tests {
           update   aws_s3_bucket.b  b
           forget   aws_volume.gone
           create   aws_vpc.main  kvstore-dev-vpc
+        ");
+    }
+
+    #[test]
+    fn listing_says_which_tainted_resources_are_kept() {
+        let tainted = |address: &str, actions: [&str; 2]| {
+            let mut entry = resource(address, &json!({ "actions": actions }));
+            entry["action_reason"] = "replace_because_tainted".into();
+            entry
+        };
+        let all = [tainted("aws_eip.nat", ["delete", "create"]), tainted("aws_iam_role.nodes", ["create", "delete"])];
+        let changes = TerraformChanges::parse(&json!({ "resource_changes": all }).to_string()).expect("a plan");
+
+        insta::assert_snapshot!(format!("{}\n{}", changes.verdict(), changes.listing()), @r"
+        2 to create, 0 to change, 2 to destroy
+          replace  aws_eip.nat
+          replace  aws_iam_role.nodes  (half created: `up` completes it, and only a saved plan replaces it)
         ");
     }
 

@@ -81,7 +81,8 @@ fn half_created_resources_with_fixed_names_are_completed() {
 
     let run = lab.kvctl(UP);
     for kind in ["aws_iam_role.nodes", "aws_s3_bucket.artifacts", "aws_security_group.main"] {
-        assert!(run.stderr.lines().any(|line| line.contains("replace") && line.contains(kind)), "{kind}: {run}");
+        let is_explained = |line: &str| ["replace  ", kind, "`up` completes it"].iter().all(|part| line.contains(part));
+        assert!(run.stderr.lines().any(is_explained), "{kind}: {run}");
     }
     run.exits(0);
     lab.inventory().assert_lines(&reference_lines(), &run);
