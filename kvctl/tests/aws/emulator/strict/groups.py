@@ -14,8 +14,11 @@ def _allow_updates_without_ports() -> None:
 
     original = SecurityGroupBackend.modify_security_group_rules
 
+    def is_portless(rule):
+        return rule.get("IpProtocol") == "-1" and all(int(rule.get(port, -1)) == -1 for port in ("FromPort", "ToPort"))
+
     def modify(backend, group_id, rules):
-        portless = [rule_id for rule_id, rule in rules.items() if rule.get("IpProtocol") == "-1"]
+        portless = [rule_id for rule_id, rule in rules.items() if is_portless(rule)]
         for rule_id in portless:
             rules[rule_id].update(FromPort=-1, ToPort=-1)
         original(backend, group_id, rules)
