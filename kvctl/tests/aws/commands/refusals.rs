@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::references::write_spec;
 use super::{PLAN_JSON, assert_no_changes, assert_refusal, reject_rule, run_expecting_refusal};
 use crate::harness::{AwsTestBed, DOWN, PLAN, UP};
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
@@ -79,6 +80,20 @@ fn preflight_reports_insufficient_quota() {
     run_expecting_refusal(&bed, UP, Vec::new(), 13, &["needs 6 vCPUs (quota 5, used 0: ONE TOO MANY)", "L-1216C47A"]);
     bed.client().configure(&json!({ "quota_processors": 64, "quota_vpcs": 1 }));
     run_expecting_refusal(&bed, PLAN, Vec::new(), 13, &["needs 1 VPC (quota 1, used 1"]);
+}
+
+#[test]
+fn vcpu_quota_counts_leaving_nodes_but_not_replaced_instances() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let plan = "cluster plan -f cluster.yaml";
+    bed.client().configure(&json!({ "quota_processors": 6 }));
+    bed.kvctl(UP).exits(0);
+
+    write_spec(&bed, "instance_type: m5.large\n");
+    bed.kvctl(plan).exits(10);
+
+    write_spec(&bed, "zones: [us-east-1a, us-east-1b, us-east-1d]\n");
+    run_expecting_refusal(&bed, plan, Vec::new(), 13, &["needs 2 vCPUs (quota 6, used 6"]);
 }
 
 #[test]

@@ -33,6 +33,8 @@ pub(super) struct PlanRequirements {
     pub(super) instances: BTreeSet<(String, PlannedLocation)>,
     /// Number of new instances, by type.
     pub(super) created_instances: BTreeMap<String, usize>,
+    /// Number of the new instances that replace none, by type.
+    pub(super) added_instances: BTreeMap<String, usize>,
     /// Number of running instances to delete, by type.
     pub(super) deleted_instances: BTreeMap<String, usize>,
     /// The machine images to launch, by AMI id or public SSM parameter.
@@ -86,6 +88,11 @@ impl PlanRequirements {
                 }
                 self.images.insert(instance.image.clone());
                 *self.created_instances.entry(instance.instance_type.clone()).or_default() += 1;
+
+                let mut deletions = plan.steps.iter().filter(|step| matches!(step.action, StepAction::Delete { .. }));
+                if !deletions.any(|step| step.key == resource.key) {
+                    *self.added_instances.entry(instance.instance_type.clone()).or_default() += 1;
+                }
             }
             other => self.add_certificate_if_listener(other),
         }

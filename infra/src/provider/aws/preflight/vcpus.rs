@@ -1,7 +1,7 @@
 //! Checks a plan against the account's vCPU quota, which is five for a new account.
 //!
 //! One quota covers the vCPUs of the running instances of all standard families; other families are not checked.
-//! Instances that the plan deletes are subtracted.
+//! The quota must suffice for the plan's result, and also while added nodes run beside all the old ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,10 +41,19 @@ pub(super) async fn check(clients: &AwsClients, needs: &PlanRequirements) -> Pre
         Err(failure) => return PreflightReport::inconclusive(question, &failure),
     };
 
-    let freed = total_vcpus(&filter_standard_families(&needs.deleted_instances), &vcpus_per_type);
-    let used = total_vcpus(&running, &vcpus_per_type).saturating_sub(freed);
-    let needed = total_vcpus(&created, &vcpus_per_type);
-    evaluate_quota(&VCPU_QUOTA, REGION_WIDE, needed, Ok(used), limit)
+    let vcpus_of = |instances| total_vcpus(&filter_standard_families(instances), &vcpus_per_type);
+    let used = vcpus_of(&running);
+    let added = vcpus_of(&needs.added_instances);
+    let kept = used.saturating_sub(vcpus_of(&needs.deleted_instances));
+    let needed = vcpus_of(&created);
+
+    // A leaving node is deleted only after the added ones have its data.
+    let peaks_before_deletions = added > 0 && used + added > kept + needed;
+    if peaks_before_deletions {
+        evaluate_quota(&VCPU_QUOTA, REGION_WIDE, added, Ok(used), limit)
+    } else {
+        evaluate_quota(&VCPU_QUOTA, REGION_WIDE, needed, Ok(kept), limit)
+    }
 }
 
 fn filter_standard_families(instances: &CountByType) -> CountByType {
