@@ -52,14 +52,16 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
         Box::pin(credentials::renew_due(command, connected)).await?;
     }
 
-    let mut pending = Box::pin(observe_and_check(command, engine, options)).await?;
+    let checked = Box::pin(observe_and_check(command, engine, options)).await;
+    let mut pending = warn_of_cost_if_half_built(command, connected, checked).await?;
     let before = &pending.resources.observed;
     let job_change = jobs::record_change(target, before)?;
     let boots = BootMonitor::new(session, target, connected, before);
     pending.failed_boots = boots.find_failed(before, &pending.resources.plan).await;
 
     // `propose` asks for confirmation, so it runs before the lock is taken, which others may be waiting for.
-    let Some(plan) = Box::pin(engine.propose(&pending)).await? else {
+    let proposed = Box::pin(engine.propose(&pending)).await;
+    let Some(plan) = warn_of_cost_if_half_built(command, connected, proposed).await? else {
         let finish_unchanged = async {
             pending.nodes.end()?;
             let summary = Box::pin(finish(command, engine, &boots, began, CommandStage::Untouched)).await?;
@@ -114,15 +116,26 @@ async fn lock_and_record_intent(
 }
 
 /// Returns `result` unchanged. If it is an error, this first warns of the resources that keep running and their cost.
-async fn warn_of_cost_on_failure(
+async fn warn_of_cost_on_failure<T>(
     command: AwsCommand<'_>,
     connected: &AwsConnection,
-    result: Result<Exit, CommandError>,
-) -> Result<Exit, CommandError> {
+    result: Result<T, CommandError>,
+) -> Result<T, CommandError> {
     if result.is_err() {
         Box::pin(remains::warn_of_running_cost(command, connected)).await;
     }
     result
+}
+
+/// Like [`warn_of_cost_on_failure`], for a step before the first change. The cost then matters only if an earlier `up`
+/// has left a cluster that never served.
+async fn warn_of_cost_if_half_built<T>(
+    command: AwsCommand<'_>,
+    connected: &AwsConnection,
+    result: Result<T, CommandError>,
+) -> Result<T, CommandError> {
+    let is_half_built = binaries::is_first_start(command.target).unwrap_or_default();
+    if is_half_built { warn_of_cost_on_failure(command, connected, result).await } else { result }
 }
 
 /// Finds what must change, and refuses a change that is unsafe or that AWS would reject.

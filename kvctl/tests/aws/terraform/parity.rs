@@ -99,6 +99,10 @@ fn check_question_and_failure(engine: &str, exit: i32) {
     assert!(lines[0].contains("3 nat gateways") && !lines[0].contains("instance"), "{failed}");
     assert!(lines[1].starts_with("cost     about 0.") && lines[1].contains("USD an hour"), "{failed}");
 
+    lab.bed.client().configure(&json!({ "quota_processors": 5 }));
+    let refused = lab.kvctl(&format!("{up} --yes"));
+    assert!(refused.exits(13).stderr.contains("3 nat gateways"), "a retry that changes nothing: {refused}");
+
     let (_, advised) = lines[2].split_once("kvctl ").expect("a command");
     assert!(lab.kvctl(advised).exits(13).stderr.contains(location));
     lab.kvctl(&format!("{advised} --yes")).exits(0);
