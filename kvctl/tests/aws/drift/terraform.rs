@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::DriftCall::Ec2;
 use super::{AccountState, DriftCase, firewall, instances, network, services};
@@ -156,6 +156,22 @@ pub(crate) fn check_sample(lab: &TerraformTestBed) {
     let mut edits = edits_named(&["a machine stopped", "ssh from everywhere", "a subnet moved to another table"]);
     edits.push(&RULE_ADDED_AGAIN);
     check_round(lab, &edits).unwrap_or_else(|problem| panic!("{problem}"));
+}
+
+#[test]
+#[ignore = "deep: terraform"]
+fn terraform_names_an_added_entry_also_if_the_nodes_do_not_serve() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    lab.kvctl(UP).exits(0);
+    lab.bed.client().configure(&json!({ "target_health": "unhealthy" }));
+
+    // After the first edit, Terraform's plan is empty. After the second, it is not.
+    for edit in edits_named(&["an entry added before all others", "a subnet moved to another table"]) {
+        let failure = edit_and_run_up(&lab, &[edit]).expect_err("no report");
+        for expected in ["not all nodes are serving yet", "aws ec2 delete-network-acl-entry"] {
+            assert!(failure.contains(expected), "{expected}: {failure}");
+        }
+    }
 }
 
 #[test]

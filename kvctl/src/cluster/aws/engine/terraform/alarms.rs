@@ -1,6 +1,8 @@
 //! Selects the alarms that kvctl creates through the SDK, because Terraform's provider cannot give them a warm-up.
 //!
-//! The next plan imports them, as it does any resource that the state lacks.
+//! The next plan imports them, as it does any resource that the state lacks. If `up` is cancelled before that and
+//! `alerts` is then removed, they stay until the next `up` or `down` with `alerts`: kvctl searches for unwanted alarms
+//! only once Terraform has tagged the bucket.
 
 use infra::plan::{Plan, PlanStep, StepAction};
 use infra::resource::Spec;

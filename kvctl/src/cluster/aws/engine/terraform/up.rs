@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use infra::plan::{Plan, StepAction};
+use infra::plan::{Plan, PlanStep, StepAction};
 use infra::provider::aws::StateBucketStatus;
 use infra::terraform::ChangeCounts;
 use serde::Serialize;
@@ -27,9 +27,6 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::terraform::TerraformPlanFile;
 use crate::ui::Stream;
-
-/// Maximum number of remaining differences listed in the report.
-const MAX_LISTED_DIFFERENCES: usize = 20;
 
 /// The JSON output of a Terraform apply.
 #[derive(Serialize)]
@@ -76,6 +73,20 @@ impl<'a> TerraformEngine<'a> {
             outdated: Vec::new(),
             is_saved: true,
         })
+    }
+
+    /// Names the differences early if `up` is about to wait. One of them, such as an ACL entry that denies health
+    /// checks, may make the wait fail, and then no report follows.
+    fn warn_before_waiting(&self, remaining: &Plan) {
+        if !remaining.steps.iter().any(is_wait) {
+            return;
+        }
+        let AwsCommand { session, target, .. } = self.command;
+        for step in remaining.steps.iter().filter(|step| !is_wait(step)) {
+            let difference = describe_difference(step);
+            let fix = step.manual_fix(&target.network);
+            session.ui.warn(format!("warning: this may keep nodes from serving: {difference}\n         {fix}"));
+        }
     }
 }
 
@@ -126,6 +137,7 @@ impl Engine for TerraformEngine<'_> {
 
         let plan = self.plan(pending, StateSource::Bucket).await?;
         if plan.is_empty() && pending.is_settled() {
+            self.warn_before_waiting(&pending.resources.plan);
             return Ok(None);
         }
         let is_already_confirmed = confirmed.as_ref() == Some(&plan.file.changes);
@@ -157,7 +169,10 @@ impl Engine for TerraformEngine<'_> {
                 return Ok(self.driver.observe(AFTER_CHANGES).await?.plan.without_deletions());
             }
         }
-        observe::until_settled(self.command, self.connection(), AFTER_CHANGES).await
+
+        let remaining = observe::until_settled(self.command, self.connection(), AFTER_CHANGES).await?;
+        self.warn_before_waiting(&remaining);
+        Ok(remaining)
     }
 
     /// Terraform registers the targets and does not wait for them.
@@ -171,21 +186,26 @@ impl Engine for TerraformEngine<'_> {
         applied: Option<&TerraformPlan>,
         remaining: &Plan,
     ) -> Result<Exit, CommandError> {
-        // A resource that is merely not ready yet does not differ from the specification.
-        let differences = remaining.steps.iter().filter(|step| !matches!(step.action, StepAction::Await { .. }));
+        let differences = remaining.steps.iter().filter(|step| !is_wait(step));
         let document = TerraformApplyReport {
             summary,
             engine: "terraform",
             counts: applied.map(|plan| plan.file.changes.counts()).unwrap_or_default(),
-            differences: differences
-                .clone()
-                .map(|step| format!("{}  {}  ({})", step.key, step.name, step.because))
-                .collect(),
+            differences: differences.clone().map(describe_difference).collect(),
             fixes: differences.map(|step| step.manual_fix(&self.command.target.network)).collect(),
         };
         print_result(self.command.session, &document, |ui| ui.outcome(render_report(&document)))?;
         Ok(if document.differences.is_empty() { Exit::Ok } else { Exit::Findings })
     }
+}
+
+/// Whether the step's resource is merely not ready yet, which is no difference from the specification.
+fn is_wait(step: &PlanStep) -> bool {
+    matches!(step.action, StepAction::Await { .. })
+}
+
+fn describe_difference(step: &PlanStep) -> String {
+    format!("{}  {}  ({})", step.key, step.name, step.because)
 }
 
 /// Refuses another cluster's saved plan. A plan embeds its state's location, so it would change that cluster.
@@ -219,7 +239,7 @@ fn render_report(document: &TerraformApplyReport<'_>) -> String {
         }
     };
 
-    for (line, fix) in differences.iter().zip(fixes).take(MAX_LISTED_DIFFERENCES) {
+    for (line, fix) in differences.iter().zip(fixes) {
         text.push_str(&format!("\n  odd       {line}\n            {fix}"));
     }
     if !differences.is_empty() {
