@@ -83,7 +83,11 @@ fn fill(path: &Path, content: DiskContent) {
     if matches!(content, DiskContent::Random | DiskContent::PartitionTable) {
         let mut block = vec![0; BLOCK_BYTES];
         File::open("/dev/urandom").and_then(|mut random| random.read_exact(&mut block)).expect("random bytes");
-        (0..BLOCKS).for_each(|_| file.write_all(&block).expect("written"));
+        // Flushing a whole volume at once stalls every sync on this disk for seconds, so that requests to running
+        // nodes time out, also in other tests.
+        for _ in 0..BLOCKS {
+            file.write_all(&block).and_then(|()| file.sync_data()).expect("written");
+        }
     }
     match content {
         DiskContent::Random | DiskContent::Zeros => {}
