@@ -156,11 +156,19 @@ class Proxy:
         (self.directory / "hosts").write_text(f"127.0.0.1 localhost\n{ADDRESS} {wanted.host}\n")
         self.process = subprocess.Popen(["haproxy", "-db", "-f", "haproxy.cfg"], cwd=self.directory)
         self.started_for = (wanted.configuration, wanted.pem)
-        while not (self.directory / "haproxy.sock").exists():
+        while not self._is_listening():
             try:
                 raise RuntimeError(f"haproxy exited with status {self.process.wait(0.05)}")
             except subprocess.TimeoutExpired:
                 continue
+
+    def _is_listening(self) -> bool:
+        """haproxy creates its socket some time before it listens on it."""
+        try:
+            self._command("show info")
+        except (FileNotFoundError, ConnectionRefusedError):
+            return False
+        return True
 
     def stop(self) -> None:
         if self.process is not None:
