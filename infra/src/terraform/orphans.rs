@@ -21,7 +21,9 @@ pub fn find_orphans(compared: &ResourceComparison<'_>, state: &[String]) -> Vec<
     let mut orphans = Vec::new();
     for kept in compared.kept.values() {
         let is_live = matches!(kept.found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. });
-        if !is_live {
+        // Terraform "creates" a VPC's default group by revoking its rules. An import would leave them in place.
+        let is_default_group = matches!(&kept.found.spec, Spec::SecurityGroup(group) if group.default);
+        if !is_live || is_default_group {
             continue;
         }
         for target in terraform_addresses(kept.resource) {
@@ -96,6 +98,7 @@ mod tests {
         let all = find_orphans(&compared, &[]);
         let addresses: Vec<String> = all.iter().map(|(address, _)| address.clone()).collect();
         assert!(addresses.len() > 70, "{}", addresses.len());
+        assert!(!addresses.iter().any(|address| address.contains("aws_default_security_group")));
         assert_eq!(find_orphans(&compared, &addresses), []);
         let vpc = "module.vpc.aws_vpc.main[0]".to_owned();
         let rest: Vec<String> = addresses.iter().filter(|one| **one != vpc).cloned().collect();

@@ -87,3 +87,16 @@ fn half_created_resources_with_fixed_names_are_completed() {
     run.exits(0);
     lab.inventory().assert_lines(&reference_lines(), &run);
 }
+
+/// The failure leaves a VPC whose default group Terraform has not yet taken over.
+#[test]
+#[ignore = "deep: terraform"]
+fn default_group_of_a_half_created_vpc_loses_its_rules() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    lab.bed.proxy.reset(vec![reject_rule("ModifyVpcAttribute", 400, "ValidationError", "failed")], 0);
+    lab.bed.run_to_completion(lab.command(UP)).exits(14);
+
+    let run = lab.kvctl(UP);
+
+    lab.inventory().assert_lines(&reference_lines(), run.exits(0));
+}
