@@ -14,15 +14,15 @@
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
 #   upgrade     from 0.5.0 and back; the tests and clients since 0.3.0   25  kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
-#   terraform   each module, terraform/ by hand, between the two engines 120  terraform, infra/src/terraform
+#   terraform   each module, terraform/ by hand, between the two engines 100  terraform, infra/src/terraform
 #   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
 #   differential `verify --changes` against what both tools really apply   15 infra/src/verify/{exposure,terraform}
 #   sweep       kvctl killed after each of its calls                       30 infra/src/apply
 #   mixtures    200 mixtures of faults                                     30 infra/src/apply
 #   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
-#   whole-aws   a cluster's life on machines behind the emulated AWS     180  terraform/nodes, kvctl/src/provider/aws
-#   takeover    a cluster that 0.5.0 created in the emulated AWS           10  terraform, kvctl/src/cluster/aws
+#   whole-aws   a cluster's life on machines behind the emulated AWS     165  terraform/nodes, kvctl/src/provider/aws
+#   takeover    a cluster that 0.5.0 created in the emulated AWS           20  terraform, kvctl/src/cluster/aws
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
@@ -35,6 +35,7 @@
 #   readme      README's first screen with a real release build            7   README.md, Makefile
 #   advisories  security advisories of all dependencies (needs the internet) 1  Cargo.lock
 #
+# The minutes of `terraform`, `whole-aws` and `takeover` are derived from single tests, timed on a busy machine.
 # A part runs the tests that are marked `#[ignore = "deep: PART"]`, and larger samples of some others.
 set -eu
 cd "$(dirname "$0")/.."
