@@ -67,7 +67,7 @@ pub fn serve_file(path: &str, server: DashboardHost) -> Option<Response<Full<Byt
 
     let (_, content_type, text) = FILES.iter().find(|(known, ..)| *known == path)?;
     let text = match server {
-        // An HTML attribute names the page's server. In the embedded file, that is the node.
+        // An HTML attribute names the dashboard's server. In the embedded file, that is the node.
         DashboardHost::Kvctl if path == DASHBOARD_PATH => {
             Bytes::from(text.replacen(SERVED_BY_NODE, SERVED_BY_KVCTL, 1))
         }
