@@ -258,6 +258,6 @@ impl<'a> DesiredLookup<'a> {
 }
 
 /// Returns whether `spec` is a VPC's default security group.
-pub(super) const fn is_default_group(spec: &Spec) -> bool {
+pub(crate) const fn is_default_group(spec: &Spec) -> bool {
     matches!(spec, Spec::SecurityGroup(group) if group.default)
 }

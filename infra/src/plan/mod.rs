@@ -33,6 +33,7 @@ pub use build::with_manager_tag;
 pub use comparison::{DuplicateResource, ExtraResource, MatchedResource, ResourceComparison};
 #[doc(hidden)]
 pub use differences::{DifferenceState, ResourceDifference};
+pub(crate) use matching::is_default_group;
 pub use outage::Outage;
 pub use public_access::NewPublicAccess;
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::addresses::{AclAssociationIds, is_in_state, terraform_addresses};
 use super::changes::{ChangeAction, TerraformChanges};
 use crate::observed::ResourceStatus;
-use crate::plan::ResourceComparison;
+use crate::plan::{ResourceComparison, is_default_group};
 use crate::resource::Spec;
 
 /// Returns the address and import id of each desired resource that is ready or pending in AWS, but whose address is not
@@ -22,8 +22,7 @@ pub fn find_orphans(compared: &ResourceComparison<'_>, state: &[String]) -> Vec<
     for kept in compared.kept.values() {
         let is_live = matches!(kept.found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. });
         // Terraform "creates" a VPC's default group by revoking its rules. An import would leave them in place.
-        let is_default_group = matches!(&kept.found.spec, Spec::SecurityGroup(group) if group.default);
-        if !is_live || is_default_group {
+        if !is_live || is_default_group(&kept.found.spec) {
             continue;
         }
         for target in terraform_addresses(kept.resource) {

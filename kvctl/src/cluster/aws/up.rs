@@ -134,8 +134,10 @@ async fn warn_of_cost_if_half_built<T>(
     connected: &AwsConnection,
     result: Result<T, CommandError>,
 ) -> Result<T, CommandError> {
-    let is_half_built = binaries::is_first_start(command.target).unwrap_or_default();
-    if is_half_built { warn_of_cost_on_failure(command, connected, result).await } else { result }
+    if result.is_err() && binaries::is_first_start(command.target).unwrap_or_default() {
+        return warn_of_cost_on_failure(command, connected, result).await;
+    }
+    result
 }
 
 /// Finds what must change, and refuses a change that is unsafe or that AWS would reject.

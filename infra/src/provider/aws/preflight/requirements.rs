@@ -88,9 +88,7 @@ impl PlanRequirements {
                 }
                 self.images.insert(instance.image.clone());
                 *self.created_instances.entry(instance.instance_type.clone()).or_default() += 1;
-
-                let mut deletions = plan.steps.iter().filter(|step| matches!(step.action, StepAction::Delete { .. }));
-                if !deletions.any(|step| step.key == resource.key) {
+                if !plan.replaced().contains(&resource.key) {
                     *self.added_instances.entry(instance.instance_type.clone()).or_default() += 1;
                 }
             }

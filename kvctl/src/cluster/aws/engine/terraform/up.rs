@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use infra::plan::{Plan, PlanStep, StepAction};
+use infra::plan::{Plan, PlanStep};
 use infra::provider::aws::StateBucketStatus;
 use infra::terraform::ChangeCounts;
 use serde::Serialize;
@@ -78,11 +78,11 @@ impl<'a> TerraformEngine<'a> {
     /// Names the differences early if `up` is about to wait. One of them, such as an ACL entry that denies health
     /// checks, may make the wait fail, and then no report follows.
     fn warn_before_waiting(&self, remaining: &Plan) {
-        if !remaining.steps.iter().any(is_wait) {
+        if remaining.summary().wait == 0 {
             return;
         }
         let AwsCommand { session, target, .. } = self.command;
-        for step in remaining.steps.iter().filter(|step| !is_wait(step)) {
+        for step in remaining.changes() {
             let difference = describe_difference(step);
             let fix = step.manual_fix(&target.network);
             session.ui.warn(format!("warning: this may keep nodes from serving: {difference}\n         {fix}"));
@@ -186,22 +186,16 @@ impl Engine for TerraformEngine<'_> {
         applied: Option<&TerraformPlan>,
         remaining: &Plan,
     ) -> Result<Exit, CommandError> {
-        let differences = remaining.steps.iter().filter(|step| !is_wait(step));
         let document = TerraformApplyReport {
             summary,
             engine: "terraform",
             counts: applied.map(|plan| plan.file.changes.counts()).unwrap_or_default(),
-            differences: differences.clone().map(describe_difference).collect(),
-            fixes: differences.map(|step| step.manual_fix(&self.command.target.network)).collect(),
+            differences: remaining.changes().map(describe_difference).collect(),
+            fixes: remaining.changes().map(|step| step.manual_fix(&self.command.target.network)).collect(),
         };
         print_result(self.command.session, &document, |ui| ui.outcome(render_report(&document)))?;
         Ok(if document.differences.is_empty() { Exit::Ok } else { Exit::Findings })
     }
-}
-
-/// Whether the step's resource is merely not ready yet, which is no difference from the specification.
-fn is_wait(step: &PlanStep) -> bool {
-    matches!(step.action, StepAction::Await { .. })
 }
 
 fn describe_difference(step: &PlanStep) -> String {
