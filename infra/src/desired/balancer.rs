@@ -109,9 +109,7 @@ fn balancer_dependencies(list: &ResourceList<'_>, group: &ResourceKey) -> Vec<Re
     needs.extend(list.children(Kind::SecurityGroupRule, group));
     needs.extend(network.zones().iter().map(|zone| ResourceKey::new(Kind::NetworkAclAssociation, zone.public_role())));
     // In the nodes' subnets, the load balancer could take the address of a node that does not exist yet.
-    let shares_node_subnet =
-        network.zones().iter().filter_map(|zone| network.subnet_ids(zone)).any(|(private, public)| private == public);
-    if shares_node_subnet {
+    if network.balancer_shares_node_subnet() {
         needs.extend(network.nodes().iter().map(|node| ResourceKey::new(Kind::Instance, node.name.as_str())));
     }
     needs

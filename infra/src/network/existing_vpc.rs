@@ -40,6 +40,13 @@ impl Network {
         let private = known.private_subnet.as_deref()?;
         Some((private, known.public_subnet.as_deref().unwrap_or(private)))
     }
+
+    /// Whether the load balancer takes its addresses from a subnet of the nodes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn balancer_shares_node_subnet(&self) -> bool {
+        self.zones().iter().filter_map(|zone| self.subnet_ids(zone)).any(|(private, public)| private == public)
+    }
 }
 
 fn is_id(text: &str, prefix: &str) -> bool {

@@ -39,6 +39,8 @@ pub struct TerraformBinary {
     version: String,
     profile: Option<String>,
     pub(super) provider: ProviderChoice,
+    /// The state directory whose clusters share one copy of the provider.
+    pub(super) shared_state_dir: Option<PathBuf>,
 }
 
 impl TerraformBinary {
@@ -56,22 +58,26 @@ impl TerraformBinary {
             version: String::new(),
             profile: profile.map(str::to_owned),
             provider: ProviderChoice::default(),
+            shared_state_dir: None,
         };
 
-        binary.version = binary.query_version().await?;
+        // Only the plain output names the product, and OpenTofu is often installed as `terraform`.
+        let banner = binary.capture_version(&["version"]).await.unwrap_or_default();
+        binary.provider.is_opentofu = banner.contains("OpenTofu v");
+        binary.version = match version_in_banner(&banner) {
+            Some(version) => version.to_owned(),
+            None => binary.query_version_as_json().await?,
+        };
+
         if !is_at_least(&binary.version, MIN_VERSION_PARTS) {
             return Err(binary.too_old());
         }
-
-        binary.provider.is_opentofu = binary.identifies_as_opentofu().await;
         Ok(binary)
     }
 
-    /// Asks the binary for its version. This needs no workspace, so it runs in the root directory.
-    async fn query_version(&self) -> Result<String, Error> {
-        let mut command = self.command(Path::new("/"));
-        command.args(["version", "-json"]);
-        let output = run::capture(command, "version", MAX_VERSION_BYTES).await;
+    /// Asks for the version in its documented format, which a wrapper with a banner of its own passes on.
+    async fn query_version_as_json(&self) -> Result<String, Error> {
+        let output = self.capture_version(&["version", "-json"]).await;
         let output = output.map_err(|error| self.unusable(&error.to_string()))?;
 
         let document: Value = serde_json::from_str(&output).unwrap_or_default();
@@ -79,13 +85,22 @@ impl TerraformBinary {
         version.ok_or_else(|| self.unusable("it does not report its version"))
     }
 
-    /// Whether the binary calls itself OpenTofu. If the command fails, it counts as Terraform.
-    async fn identifies_as_opentofu(&self) -> bool {
-        // Only the plain output names the product, and OpenTofu is often installed as `terraform`.
+    /// This needs no workspace, so it runs in the root directory.
+    async fn capture_version(&self, arguments: &[&str]) -> Result<String, Error> {
         let mut command = self.command(Path::new("/"));
-        command.arg("version");
-        let output = run::capture(command, "version", MAX_VERSION_BYTES).await;
-        output.is_ok_and(|text| text.contains("OpenTofu v"))
+        command.args(arguments);
+        run::capture(command, "version", MAX_VERSION_BYTES).await
+    }
+
+    pub(crate) fn with_profile(mut self, profile: Option<&str>) -> Self {
+        self.profile = profile.map(str::to_owned);
+        self
+    }
+
+    /// Keeps one copy of the provider for all clusters in `state_dir`.
+    pub(crate) fn with_plugin_cache(mut self, state_dir: &Path) -> Self {
+        self.shared_state_dir = Some(state_dir.to_owned());
+        self
     }
 
     /// Selects a version of the AWS provider. `None` is the version in the embedded lock file.
@@ -121,6 +136,12 @@ impl TerraformBinary {
     }
 }
 
+/// Finds the version in a line such as `Terraform v1.11.4`.
+fn version_in_banner(banner: &str) -> Option<&str> {
+    let rest = banner.lines().find_map(|line| line.strip_prefix("Terraform v").or(line.strip_prefix("OpenTofu v")))?;
+    rest.split_whitespace().next()
+}
+
 #[cfg(test)]
 mod tests {
 
@@ -151,6 +172,7 @@ mod tests {
         };
         check(None, "Terraform was not found in the search path").await;
         check(Some(r#"echo '{"terraform_version":"1.13.0"}'"#), "1.13.0").await;
+        check(Some("echo Terraform v1.12.0-beta1; echo on linux_amd64"), "1.12.0-beta1").await;
         let old = "DIR/terraform is Terraform 1.5.7, 1.11 or newer is needed";
         check(Some(r#"echo '{"terraform_version":"1.5.7"}'"#), old).await;
         check(Some("echo hello"), "DIR/terraform cannot be used: it does not report its version").await;

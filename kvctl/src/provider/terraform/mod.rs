@@ -4,6 +4,8 @@
 //! input, and the caller decides whether a plan may be applied. This module does not call AWS.
 
 mod binary;
+mod init_record;
+mod plugin_cache;
 mod provider_lock;
 mod run;
 mod sources;

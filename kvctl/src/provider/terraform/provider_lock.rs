@@ -28,6 +28,11 @@ impl ProviderChoice {
         }
     }
 
+    /// Returns a name that differs between registries and versions.
+    pub(super) fn directory_name(&self) -> String {
+        format!("{}/{}", self.address(), self.version()).replace('/', "-")
+    }
+
     fn is_locked_by(&self, text: &str) -> bool {
         quoted_value(text, "provider") == Some(self.address()) && quoted_value(text, "version") == Some(self.version())
     }

@@ -19,7 +19,7 @@ macro_rules! sources {
 }
 
 /// The path and content of each embedded Terraform file.
-const SOURCES: [(&str, &str); 55] = sources! {
+pub(super) const SOURCES: [(&str, &str); 55] = sources! {
     ".terraform.lock.hcl"
     "alb/main.tf" "alb/outputs.tf" "alb/variables.tf" "alb/versions.tf"
     "alerts/alarms.json" "alerts/main.tf" "alerts/outputs.tf" "alerts/variables.tf" "alerts/versions.tf"

@@ -9,9 +9,9 @@ use certificates::write_private;
 use infra::terraform::{StateBackend, TerraformChanges};
 use serde_json::Value;
 
+use super::plugin_cache::PluginCache;
 use super::run::{self, RunControl};
-use super::sources;
-use super::{Error, TerraformBinary};
+use super::{Error, TerraformBinary, init_record, sources};
 use crate::provider::embedded::{remove, write_if_changed};
 use crate::state;
 
@@ -28,9 +28,16 @@ const LOCAL_BACKEND_TEXT: &str = "terraform {\n  backend \"local\" {}\n}\n";
 const IMPORTS: &str = "imports.tf";
 /// The file with the blocks that take resources out of the state in the next plan.
 const REMOVALS: &str = "removals.tf";
+/// Lets the load balancer start before the instances exist.
+const EARLY_BALANCER: &str = "balancer_override.tf";
+const EARLY_BALANCER_TEXT: &str = include_str!("../../../../terraform/balancer_override.tf.example");
+/// These files apply to a single command, so those of an earlier one must not reach the next plan.
+pub(super) const SINGLE_USE_FILES: [&str; 5] = [LOCAL_BACKEND, IMPORTS, REMOVALS, STAGE_VARIABLES, EARLY_BALANCER];
 const PLAN: &str = "cluster.tfplan";
 const PLACEHOLDER_FILE: &str = "not-on-this-machine";
 const EXIT_SUCCESS: i32 = 0;
+/// The exit code of `plan -detailed-exitcode` for a plan with changes.
+const EXIT_CHANGES: i32 = 2;
 /// Maximum output size, enough for the state of hundreds of nodes.
 const MAX_OUTPUT_BYTES: u64 = 256 * 1024 * 1024;
 
@@ -73,8 +80,7 @@ impl TerraformWorkspace {
         sources::write(dir, &binary.provider)?;
         write_if_changed(&dir.join(BACKEND), &backend.text(path_style))?;
 
-        // These files apply to a single command, so those of an earlier one must not reach the next plan.
-        for leftover in [LOCAL_BACKEND, IMPORTS, REMOVALS, STAGE_VARIABLES] {
+        for leftover in SINGLE_USE_FILES {
             remove(&dir.join(leftover))?;
         }
 
@@ -111,6 +117,11 @@ impl TerraformWorkspace {
     pub(crate) fn set_start_retired(&self, is_allowed: bool) -> Result<(), Error> {
         let variables = serde_json::json!({ "start_retired": is_allowed });
         Ok(write_if_changed(&self.dir.join(ALERT_VARIABLES), &variables.to_string())?)
+    }
+
+    /// Stops the load balancer from waiting for the instances, until the next [`TerraformWorkspace::prepare`].
+    pub(crate) fn start_balancer_early(&self) -> Result<(), Error> {
+        Ok(write_if_changed(&self.dir.join(EARLY_BALANCER), EARLY_BALANCER_TEXT)?)
     }
 
     /// Writes `moved` and `removed` blocks, which the next [`TerraformWorkspace::prepare`] removes.
@@ -150,7 +161,8 @@ impl TerraformWorkspace {
         Ok(write_if_changed(&path, &imports.iter().map(block).collect::<Vec<_>>().join("\n"))?)
     }
 
-    /// Runs `terraform init`. Without `remote`, it uses an empty local state, for planning before the bucket exists.
+    /// Runs `terraform init`, unless the last one still holds. Without `remote`, it uses an empty local state, for
+    /// planning before the bucket exists.
     ///
     /// # Errors
     /// The provider cannot be installed, or the backend is unreachable.
@@ -167,7 +179,30 @@ impl TerraformWorkspace {
         } else {
             write_if_changed(&local, LOCAL_BACKEND_TEXT)?;
         }
-        self.run_with_events("init", &arguments, &[EXIT_SUCCESS], control).await.map(drop)
+
+        let backend = std::fs::read_to_string(self.dir.join(BACKEND)).unwrap_or_default();
+        let settings = format!("{} {arguments:?} {backend}", self.binary.version());
+        if init_record::is_current(&self.dir, &settings) {
+            return Ok(());
+        }
+
+        self.run_init(&arguments, control).await?;
+        init_record::save(&self.dir, &settings)
+    }
+
+    async fn run_init(&self, arguments: &[&str], control: &mut RunControl<'_>) -> Result<(), Error> {
+        let cache = match &self.binary.shared_state_dir {
+            Some(state_dir) => PluginCache::lock(state_dir, &self.binary.provider, control).await?,
+            None => None,
+        };
+        let mut command = self.binary.command(&self.dir);
+        command.args(arguments);
+        if let Some(cache) = &cache {
+            cache.configure(&mut command);
+        }
+
+        run::run_with_events(command, "init", &self.dir.join("init.log"), &[EXIT_SUCCESS], control).await?;
+        cache.map_or(Ok(()), PluginCache::keep)
     }
 
     /// Plans, saves the plan and reads it.
@@ -188,19 +223,37 @@ impl TerraformWorkspace {
         replaced: &[String],
         control: &mut RunControl<'_>,
     ) -> Result<TerraformPlanFile, Error> {
+        self.save_plan(mode, replaced, control).await?;
+        self.show(&self.dir.join(PLAN)).await
+    }
+
+    /// Like [`TerraformWorkspace::plan_replacing`], but a plan without changes is not read, and its `json` is empty.
+    pub(crate) async fn plan_changes(
+        &self,
+        mode: PlanMode,
+        replaced: &[String],
+        control: &mut RunControl<'_>,
+    ) -> Result<TerraformPlanFile, Error> {
         let file = self.dir.join(PLAN);
+        if self.save_plan(mode, replaced, control).await? == EXIT_CHANGES {
+            return self.show(&file).await;
+        }
+        Ok(TerraformPlanFile { file, json: String::new(), changes: TerraformChanges::default() })
+    }
+
+    /// Runs `terraform plan`, and returns its detailed exit code.
+    async fn save_plan(&self, mode: PlanMode, replaced: &[String], control: &mut RunControl<'_>) -> Result<i32, Error> {
         // Create the file first, so that it has private permissions.
-        write_private(&file, b"").map_err(state::Error::from)?;
+        write_private(&self.dir.join(PLAN), b"").map_err(state::Error::from)?;
 
         let out_flag = format!("-out={PLAN}");
-        let mut arguments = vec!["plan", "-json", "-input=false", out_flag.as_str()];
+        let mut arguments = vec!["plan", "-json", "-input=false", "-detailed-exitcode", out_flag.as_str()];
         if mode == PlanMode::Destroy {
             arguments.push("-destroy");
         }
         let replaced: Vec<String> = replaced.iter().map(|address| format!("-replace={address}")).collect();
         arguments.extend(replaced.iter().map(String::as_str));
-        self.run_with_events("plan", &arguments, &[EXIT_SUCCESS], control).await?;
-        self.show(&file).await
+        self.run_with_events("plan", &arguments, &[EXIT_SUCCESS, EXIT_CHANGES], control).await
     }
 
     /// Reads a saved plan.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::kit::{DOWN, TerraformTestBed, UP, child_pids, wait};
+use super::kit::{DOWN, TerraformTestBed, UP, kill_with_terraform, wait};
 use crate::commands::reject_rule;
 use crate::network::reference_lines;
 use crate::state::read_record;
@@ -50,13 +50,7 @@ fn signals_stop_terraform_without_a_held_lock_and_the_command_resumes() {
 fn killed_apply_reports_lock_and_resumes_without_duplicates() {
     let Some(lab) = TerraformTestBed::start() else { return };
     let mut kvctl = lab.start_until(UP, "CreateNatGateway", 2);
-    let terraform = child_pids(kvctl.id());
-    assert_eq!(terraform.len(), 1, "{terraform:?}");
-    signal(kvctl.id(), Signal::SIGKILL);
-    for process in child_pids(u32::try_from(terraform[0]).expect("a pid")).into_iter().chain(terraform) {
-        kill(Pid::from_raw(process), Signal::SIGKILL).expect("it runs");
-    }
-    assert_eq!(wait(&mut kvctl, GRACEFUL_EXIT_TIMEOUT), None);
+    kill_with_terraform(&mut kvctl);
     let run = lab.kvctl(UP);
     run.exits(13);
     assert!(run.stderr.contains("the state is locked by"), "{run}");

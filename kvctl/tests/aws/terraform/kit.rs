@@ -7,6 +7,8 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use kvnode_runtime::clock;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use super::tools;
 use crate::harness::{AwsTestBed, CLUSTER, KvctlRun};
@@ -54,6 +56,19 @@ impl TerraformTestBed {
     pub(crate) fn kvctl(&self, line: &str) -> KvctlRun {
         self.bed.proxy.reset(Vec::new(), 0);
         self.bed.run_to_completion(self.command(line))
+    }
+
+    /// Like [`TerraformTestBed::kvctl`], but also returns the first argument of each run of Terraform.
+    pub(crate) fn kvctl_with_terraform_commands(&self, line: &str) -> (KvctlRun, String) {
+        let (_, terraform) = self.environment.iter().find(|(name, _)| *name == "KVCTL_TERRAFORM").expect("its path");
+        let log = self.bed.file("terraform-commands");
+        let wrapper = self.bed.file("recording-terraform");
+        std::fs::write(&log, "").expect("written");
+        let script = format!("#!/bin/sh\nprintf '%s ' \"$1\" >>{log:?}\nexec {terraform:?} \"$@\"\n");
+        testkit::executable::write(&wrapper, script);
+
+        let run = self.kvctl(&format!("{line} --terraform {}", wrapper.display()));
+        (run, std::fs::read_to_string(log).expect("the log").trim_end().to_owned())
     }
 
     /// Starts kvctl and returns it, still running, once `action` has been called `times` times.
@@ -129,6 +144,17 @@ pub(crate) fn wait(child: &mut Child, timeout: Duration) -> Option<i32> {
         }
         clock::pause_thread(Duration::from_millis(20));
     }
+}
+
+/// Kills kvctl, the Terraform that it runs, and its provider.
+pub(crate) fn kill_with_terraform(kvctl: &mut Child) {
+    let terraform = child_pids(kvctl.id());
+    assert_eq!(terraform.len(), 1, "{terraform:?}");
+    kvctl.kill().expect("it runs");
+    for process in child_pids(terraform[0].cast_unsigned()).into_iter().chain(terraform) {
+        kill(Pid::from_raw(process), Signal::SIGKILL).expect("it runs");
+    }
+    assert_eq!(kvctl.wait().expect("ours").code(), None);
 }
 
 /// Returns the pids of a process's children, from `/proc`.

@@ -15,6 +15,7 @@ mod locks;
 mod managers;
 mod parity;
 mod policy;
+mod runs;
 mod safeguards;
 mod screens;
 mod services;

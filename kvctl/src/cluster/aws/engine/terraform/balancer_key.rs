@@ -7,14 +7,12 @@ use certificates::write_private;
 use infra::provider::aws::StateBucket;
 use serde_json::Value;
 
+use super::state_file::MAX_STATE_BYTES;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::error::CommandError;
 use crate::provider::aws::material;
 use crate::state::{self, secrets};
-
-/// Size limit of a Terraform state in bytes, enough for hundreds of nodes.
-const MAX_STATE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Restores both files if this machine has the nodes' secrets, but not the CA's key with which to issue new ones.
 pub(super) async fn recover(

@@ -14,7 +14,7 @@ use kvnode_runtime::clock;
 
 use super::progress::TerraformDisplay;
 use super::variables::{self, MissingSecrets};
-use super::{balancer_key, failure, validation_record};
+use super::{balancer_key, failure, state_file, validation_record};
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
@@ -22,7 +22,7 @@ use crate::cluster::aws::state::{AwsCommand, Transaction};
 use crate::cluster::options::UpOptions;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
-use crate::provider::terraform::{PlanMode, RunControl, TerraformBinary, TerraformPlanFile, TerraformWorkspace};
+use crate::provider::terraform::{PlanMode, RunControl, TerraformPlanFile, TerraformWorkspace};
 use crate::session::Session;
 use crate::state::{ClusterDir, ClusterLock};
 
@@ -116,11 +116,9 @@ impl<'a> TerraformDriver<'a> {
         let began = clock::monotonic_now();
         enforce_loopback_only(session)?;
         let settings = &session.settings;
-        let explicit_path = setup.terraform.or(settings.terraform.as_deref());
-        let profile = target.network.draft().profile.as_deref();
-        let binary = TerraformBinary::find(explicit_path, &settings.search_path, profile).await;
+        let binary = super::find_binary(session, setup.terraform).await;
         let binary = binary.map_err(|error| failure::from_terraform(&error, "version"))?;
-        let binary = binary.with_provider_version(settings.aws.terraform_provider.as_deref());
+        let binary = binary.with_profile(target.network.draft().profile.as_deref());
 
         let mut connected = match setup.kvnode {
             BinaryUse::Required(path) => target.connect(session, path).await?,
@@ -146,6 +144,10 @@ impl<'a> TerraformDriver<'a> {
         let s3_path_style = endpoint.is_some();
         let workspace = TerraformWorkspace::prepare(&dir, binary, &backend, s3_path_style);
         let workspace = workspace.map_err(|error| failure::from_terraform(&error, "prepare"))?;
+        if !target.network.balancer_shares_node_subnet() {
+            workspace.start_balancer_early().map_err(|error| failure::from_terraform(&error, "prepare"))?;
+        }
+
         let deadline = began + setup.timeout.unwrap_or(DEFAULT_TIMEOUT);
         Ok(Self { session, target, connected, workspace, backend, bucket, began, deadline, _lock: lock })
     }
@@ -264,7 +266,7 @@ impl<'a> TerraformDriver<'a> {
 
         let replaced = infra::terraform::instances_to_replace(&compared, &state, outdated);
         let planning = self.with_progress("plan", NO_RESOURCE_COUNT, async |control| {
-            self.workspace.plan_replacing(PlanMode::Everything, &replaced, control).await
+            self.workspace.plan_changes(PlanMode::Everything, &replaced, control).await
         });
         let file = planning.await?;
         let stale_addresses = infra::terraform::find_replaced_by_hand(&compared, &file.changes);
@@ -276,6 +278,17 @@ impl<'a> TerraformDriver<'a> {
     /// # Errors
     /// The state cannot be read.
     pub(super) async fn state_list(&self) -> Result<Vec<String>, CommandError> {
+        let clients = self.connected.cloud.clients();
+        let addresses = match self.bucket.read(clients, &self.backend.key, state_file::MAX_STATE_BYTES).await {
+            Ok(Some(bytes)) => state_file::addresses(&bytes),
+            Ok(None) => Some(Vec::new()),
+            Err(_) => None,
+        };
+        if let Some(addresses) = addresses {
+            return Ok(addresses);
+        }
+
+        // Terraform may have a key for the state that kvctl lacks. Otherwise it reports why the state is unreadable.
         self.workspace.state_list().await.map_err(|error| failure::from_terraform(&error, "state list"))
     }
 

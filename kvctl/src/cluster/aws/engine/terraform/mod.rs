@@ -15,15 +15,20 @@ mod output;
 pub(crate) mod plan;
 pub(crate) mod preview;
 mod progress;
+mod state_file;
 pub(crate) mod unlock;
 pub(crate) mod up;
 mod validation_record;
 pub(crate) mod variables;
 
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+
 use crate::cluster::options::ToolOptions;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
-use crate::provider::terraform::TerraformBinary;
+use crate::provider::terraform::{self, TerraformBinary};
 use crate::session::Session;
 
 /// Reports a missing or unusable Terraform before AWS is called, if the command line selects that engine.
@@ -31,8 +36,31 @@ pub(crate) async fn check_binary(session: &Session, tools: &ToolOptions) -> Resu
     if tools.engine != Some(AwsEngine::Terraform) {
         return Ok(());
     }
-    let named = tools.terraform.as_deref().or(session.settings.terraform.as_deref());
-    let aws_profile = None;
-    let found = TerraformBinary::find(named, &session.settings.search_path, aws_profile);
-    found.await.map(drop).map_err(|error| failure::from_terraform(&error, "version"))
+    let found = find_binary(session, tools.terraform.as_deref()).await;
+    found.map(drop).map_err(|error| failure::from_terraform(&error, "version"))
+}
+
+/// Where Terraform was looked for.
+#[derive(PartialEq)]
+struct BinarySearch {
+    named: Option<PathBuf>,
+    search_path: Vec<PathBuf>,
+}
+
+/// Finds Terraform at the `named` path or as the settings say. All stages of a command share one check of its version.
+async fn find_binary(session: &Session, named: Option<&Path>) -> Result<TerraformBinary, terraform::Error> {
+    static LAST_FOUND: Mutex<Option<(BinarySearch, TerraformBinary)>> = Mutex::new(None);
+
+    let settings = &session.settings;
+    let named = named.or(settings.terraform.as_deref());
+    let search = BinarySearch { named: named.map(Path::to_owned), search_path: settings.search_path.clone() };
+
+    let last_found = LAST_FOUND.lock().take();
+    let binary = match last_found {
+        Some((last_search, binary)) if last_search == search => binary,
+        _ => TerraformBinary::find(named, &search.search_path, None).await?,
+    };
+    *LAST_FOUND.lock() = Some((search, binary.clone()));
+
+    Ok(binary.with_provider_version(settings.aws.terraform_provider.as_deref()).with_plugin_cache(&settings.state_dir))
 }

@@ -1,7 +1,7 @@
 //! Plans a network from an empty state in a separate directory, for `compare engines`.
 //!
 //! One placeholder file stands in for the binary, the secrets and the certificate, which are not compared. The
-//! directory is kept, so that the AWS provider is downloaded only once.
+//! directory is kept, so that it is initialized only once.
 
 use std::path::Path;
 use std::time::Duration;
@@ -40,10 +40,8 @@ pub(crate) async fn plan(
 ) -> Result<String, CommandError> {
     let profile = target.network.draft().profile.as_deref();
     let settings = &session.settings;
-    let terraform_path = terraform_path.or(settings.terraform.as_deref());
-    let found = TerraformBinary::find(terraform_path, &settings.search_path, profile).await;
-    let binary = found.map_err(|error| plan_error(&error))?;
-    let binary = binary.with_provider_version(settings.aws.terraform_provider.as_deref());
+    let found = super::find_binary(session, terraform_path).await;
+    let binary = found.map_err(|error| plan_error(&error))?.with_profile(profile);
     session.ui.note(format!("terraform {} is planning {}; nothing is created", binary.version(), target.name));
     let dir = settings.state_dir.join(COMPARE_DIR).join(target.name.as_str());
     run(target, binary, &dir).await.map_err(|error| plan_error(&error))
