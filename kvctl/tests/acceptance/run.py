@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import boto3
-from scenario import FIRST_TYPE, FULL, GRAVITON_TYPE, PROMETHEUS, SHORT, Cluster, Failed, Step
+from scenario import FIRST_TYPE, FULL, GRAVITON_TYPE, MAIN_COMMANDS, PROMETHEUS, SHORT, Cluster, Failed, Step
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # A second attempt removes what was still in use during the first.
@@ -51,6 +51,12 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--base", type=Path, help="a cluster.yaml with further settings, such as vpc_id")
     parser.add_argument("--graviton", action="store_true", help="change to an arm64 type; needs kvnode-aarch64 in PATH")
     parser.add_argument("--prometheus", type=Path, help="also test this Prometheus binary for linux-amd64")
+    parser.add_argument("--skip-alert", action="store_true", help="do not wait for an alert of that Prometheus")
+    parser.add_argument(
+        "--main-commands",
+        action="store_true",
+        help="the steps of --short and a rolling restart, with the instances and backups that --base specifies",
+    )
     return parser.parse_args()
 
 
@@ -72,12 +78,13 @@ def attempt(cluster: Cluster, step: Step) -> Result:
 def remove(cluster: Cluster) -> None:
     for left in reversed(range(CLEANUP_ATTEMPTS)):
         try:
+            cluster.unprotect()
             cluster.manage("down", "--delete-data")
             break
         except Failed:
             if not left:
                 raise
-    if cluster.backup_bucket:
+    if cluster.has_had_backups:
         remove_bucket(cluster, cluster.backup_bucket)
     if cluster.engine == "terraform":
         remove_state_bucket(cluster)
@@ -152,7 +159,11 @@ def prepare(options: argparse.Namespace, engine: str) -> Cluster:
         cluster.second_type = GRAVITON_TYPE
     if options.prometheus:
         cluster.prometheus = options.prometheus.resolve()
-    cluster.specify(FIRST_TYPE)
+    cluster.awaits_alert = not options.skip_alert
+    if options.main_commands:
+        cluster.write_specification({})
+    else:
+        cluster.specify(FIRST_TYPE)
     return cluster
 
 
@@ -181,7 +192,7 @@ def main() -> int:
         if not consent(clusters):
             say("Nothing was created.")
             return 2
-        steps = list(SHORT if options.short else FULL)
+        steps = list(MAIN_COMMANDS if options.main_commands else SHORT if options.short else FULL)
         if options.prometheus:
             steps.insert(len(SHORT), PROMETHEUS)
         while clusters and not any(one.error for one in results):

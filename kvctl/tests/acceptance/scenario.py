@@ -52,10 +52,11 @@ class Cluster:
     second_type: str = SECOND_TYPE
     instance_type: str = FIRST_TYPE
     # Set from the moment when the bucket may exist.
-    backup_bucket: str | None = None
+    has_had_backups: bool = False
     state_directory: str = "state"
     # A Prometheus binary for the first instance type.
     prometheus: Path | None = None
+    awaits_alert: bool = True
     # Every acknowledged write; each key is written once.
     written: dict[str, str] = field(default_factory=dict)
 
@@ -63,15 +64,32 @@ class Cluster:
     def name(self) -> str:
         return f"{self.project}-dev"
 
+    @property
+    def backup_bucket(self) -> str:
+        return f"{self.name}-backups-{self.aws('sts').get_caller_identity()['Account']}-{self.region}"
+
     def specify(self, instance_type: str, backups: str = "off", prometheus: str = "off") -> None:
-        settings = {"provider": "aws", "project": self.project, "environment": "dev", "region": self.region}
-        settings |= {"instance_type": instance_type, "volume_gib": "1", "backups": backups}
+        settings = {"instance_type": instance_type, "volume_gib": "1", "backups": backups}
         if self.prometheus:
             settings["prometheus"] = json.dumps(prometheus)
+        self.write_specification(settings)
+        self.instance_type = instance_type
+
+    def write_specification(self, settings: dict[str, str]) -> None:
+        """Writes the base file with this cluster's name and region, and with these settings."""
+        settings = {"provider": "aws", "project": self.project, "environment": "dev", "region": self.region} | settings
         kept = [line for line in self.base.splitlines() if line.partition(":")[0] not in settings]
         lines = [*kept, *(f"{key}: {value}" for key, value in settings.items())]
         (self.directory / "cluster.yaml").write_text("\n".join(lines) + "\n")
-        self.instance_type = instance_type
+        self.has_had_backups |= any(line.startswith("backups: daily") for line in lines)
+
+    def unprotect(self) -> None:
+        """Turns off the deletion protection that `cluster init` writes, as a refused `down` advises."""
+        file = self.directory / "cluster.yaml"
+        if "\ndeletion_protection:" in (text := file.read_text()):
+            file.write_text(text.replace("deletion_protection: true", "deletion_protection: false"))
+            # Exit code 2: `up` failed before it recorded the cluster.
+            self.run("cluster", "unprotect", "-f", "cluster.yaml", "--yes", exits=(0, 2))
 
     def start(self, *arguments: str) -> subprocess.Popen[str]:
         # A context or an endpoint from the environment would point the commands at another cluster.
@@ -211,6 +229,7 @@ def put_and_get(cluster: Cluster) -> None:
 
 
 def verify(cluster: Cluster) -> None:
+    cluster.run("verify", "sg-rules")
     cluster.run("verify", "all")
 
 
@@ -243,8 +262,7 @@ def terraform_lock(cluster: Cluster) -> None:
 
 
 def node_takes_backup(cluster: Cluster) -> None:
-    instances, account = cluster.instances(), cluster.aws("sts").get_caller_identity()["Account"]
-    cluster.backup_bucket = f"{cluster.name}-backups-{account}-{cluster.region}"
+    instances = cluster.instances()
     cluster.specify(cluster.instance_type, backups="daily")
     up(cluster)
     if cluster.instances() != instances:
@@ -287,12 +305,13 @@ def prometheus_sees_stopped_node(cluster: Cluster) -> None:
         cluster.aws("ssm").send_command(InstanceIds=instances[:1], DocumentName="AWS-RunShellScript", Parameters=line)
 
     firing = 'ALERTS{alertname="KvstoreNodeDown", alertstate="firing"}'
+    symptom = firing if cluster.awaits_alert else "up == 0"
     with prometheus_queries(cluster) as count:
         wait_until("every node and exporter to be scraped", lambda: count("up == 1") == 2 * len(instances))
         control_node("stop")
-        wait_until("KvstoreNodeDown to fire", lambda: count(firing) == 1)
+        wait_until(f"{symptom} to hold", lambda: count(symptom) == 1)
         control_node("start")
-        wait_until("KvstoreNodeDown to end", lambda: count(firing) == 0)
+        wait_until(f"{symptom} to end", lambda: count(symptom) == 0)
     cluster.specify(cluster.instance_type)
     up(cluster)
     if "prometheus-on-nodes" in cluster.run("token", "list"):
@@ -351,16 +370,19 @@ def data_is_intact(cluster: Cluster) -> None:
 Step = tuple[str, Callable[[Cluster], None]]
 SHORT: list[Step] = [("up", up), ("put and get through the load balancer", put_and_get), ("verify", verify)]
 PROMETHEUS: Step = ("Prometheus sees a stopped node", prometheus_sees_stopped_node)
+ROLL: Step = ("rolling restart under load", rolling_restart)
+INTACT: Step = ("every acknowledged write is intact", data_is_intact)
+MAIN_COMMANDS: list[Step] = [*SHORT, ROLL, INTACT]
 FULL: list[Step] = [
     *SHORT,
     ("watch through the load balancer", watch),
     ("Terraform lock through the load balancer", terraform_lock),
-    ("rolling restart under load", rolling_restart),
+    ROLL,
     ("a node takes a backup", node_takes_backup),
     ("repair of a terminated instance from an empty state directory", repair_from_empty_state_directory),
     ("restore after losing all volumes", restore_after_losing_all_volumes),
     ("change of the instance type under load", change_instance_type),
     ("down", down),
     ("up again", up),
-    ("every acknowledged write is intact", data_is_intact),
+    INTACT,
 ]

@@ -20,6 +20,8 @@ const BLOCK_BYTES: usize = 4 << 20;
 pub(crate) enum DiskContent {
     /// The volume holds random bytes.
     Random,
+    /// Only the first block holds random bytes, which saves writing the others.
+    RandomStart,
     /// Random bytes that happen to look like a partition table.
     PartitionTable,
     /// The volume holds zeros, in a sparse file.
@@ -80,17 +82,22 @@ impl Drop for LoopDisk {
 fn fill(path: &Path, content: DiskContent) {
     let mut file = File::create(path).expect("a file");
     file.set_len((BLOCKS * BLOCK_BYTES) as u64).expect("its length");
-    if matches!(content, DiskContent::Random | DiskContent::PartitionTable) {
+    let random_blocks = match content {
+        DiskContent::Random | DiskContent::PartitionTable => BLOCKS,
+        DiskContent::RandomStart => 1,
+        DiskContent::Zeros | DiskContent::CorruptFileSystem => 0,
+    };
+    if random_blocks > 0 {
         let mut block = vec![0; BLOCK_BYTES];
         File::open("/dev/urandom").and_then(|mut random| random.read_exact(&mut block)).expect("random bytes");
         // Flushing a whole volume at once stalls every sync on this disk for seconds, so that requests to running
         // nodes time out, also in other tests.
-        for _ in 0..BLOCKS {
+        for _ in 0..random_blocks {
             file.write_all(&block).and_then(|()| file.sync_data()).expect("written");
         }
     }
     match content {
-        DiskContent::Random | DiskContent::Zeros => {}
+        DiskContent::Random | DiskContent::RandomStart | DiskContent::Zeros => {}
         DiskContent::PartitionTable => {
             // A master boot record with one Linux partition: type, first sector, number of sectors.
             let mut table = [0; 66];

@@ -34,7 +34,12 @@ fn run_as_owner(account: &mut EmulatedAccount, arguments: &[&str]) -> String {
     account.finish(command, 0, |_, _| {}).output.trim().to_owned()
 }
 
-fn in_an_isolated_vpc(engine: &str) {
+#[test]
+#[ignore = "deep: whole-aws"]
+fn the_full_scenario_passes_in_an_isolated_vpc_with_the_sdk() {
+    if !prerequisites_met() {
+        return;
+    }
     let mut account = account_without_internet(1);
     account.hypervisor.image_has_exporter = true;
     let vpc = run_as_owner(&mut account, &["vpc"]);
@@ -50,30 +55,15 @@ fn in_an_isolated_vpc(engine: &str) {
     let before = run_as_owner(&mut account, &["describe"]);
 
     let mut addresses = std::collections::BTreeSet::new();
-    run_full_scenario(&mut account, engine, &[], |hypervisor| {
+    run_full_scenario(&mut account, "sdk", &[], |hypervisor| {
         assert_no_package_downloads(hypervisor);
         addresses.extend(hypervisor.world().instances.into_iter().map(|instance| instance.address));
     });
     // Each node gets the first address after the neighbours and three endpoints, and keeps it across instances.
-    assert!(addresses.is_empty() || addresses.iter().eq(["10.0.0.19", "10.0.1.19", "10.0.2.19"]), "{addresses:?}");
+    assert!(addresses.iter().eq(["10.0.0.19", "10.0.1.19", "10.0.2.19"]), "{addresses:?}");
     let after = run_as_owner(&mut account, &["describe"]);
     assert_eq!(before.lines().zip(after.lines()).find(|(before, after)| before != after), None);
-}
-
-#[test]
-#[ignore = "deep: whole-aws"]
-fn the_full_scenario_passes_in_an_isolated_vpc_with_the_sdk() {
-    if prerequisites_met() {
-        in_an_isolated_vpc("sdk");
-    }
-}
-
-#[test]
-#[ignore = "deep: whole-aws"]
-fn the_full_scenario_passes_in_an_isolated_vpc_with_terraform() {
-    if prerequisites_met() {
-        in_an_isolated_vpc("terraform");
-    }
+    assert_eq!(before.lines().count(), after.lines().count());
 }
 
 #[test]

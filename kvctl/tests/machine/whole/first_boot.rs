@@ -84,6 +84,7 @@ fn run_failed_boot_scenario(engine: &str, zones: &str, [with_agent, agentless, c
         command.envs(tools.clone());
         command
     };
+    account.hypervisor.fills_volumes = true;
     account.hypervisor.agentless.insert(agentless);
     let mkfs = [(with_agent, BROKEN), (agentless, BROKEN), (crashing, HANGS)];
     account.hypervisor.overrides.extend(mkfs.map(|(node, commands)| (node, ("mkfs.ext4", commands))));

@@ -74,6 +74,8 @@ pub(super) struct Hypervisor {
     pub(super) overrides: BTreeMap<&'static str, (&'static str, &'static str)>,
     /// Whether instances start with the node exporter, which Debian cannot install without internet access.
     pub(super) image_has_exporter: bool,
+    /// Whether new volumes hold random bytes throughout. The first then also seems to have a partition table.
+    pub(super) fills_volumes: bool,
     /// How many instances have been launched.
     pub(super) launched: usize,
 }
@@ -90,6 +92,7 @@ impl Hypervisor {
             agentless: BTreeSet::new(),
             overrides: BTreeMap::new(),
             image_has_exporter: false,
+            fills_volumes: false,
             launched: 0,
         }
     }
@@ -117,7 +120,11 @@ impl Hypervisor {
         self.guests.retain(|id, _| world.instances.iter().any(|instance| instance.id == *id));
         self.disks.retain(|id, _| world.volumes.contains_key(id));
         for id in world.volumes.keys() {
-            let content = if self.disks.is_empty() { DiskContent::PartitionTable } else { DiskContent::Random };
+            let content = match self.fills_volumes {
+                false => DiskContent::RandomStart,
+                true if self.disks.is_empty() => DiskContent::PartitionTable,
+                true => DiskContent::Random,
+            };
             self.disks.entry(id.clone()).or_insert_with(|| LoopDisk::new(&lab.dir, id, content));
         }
         for instance in &world.instances {

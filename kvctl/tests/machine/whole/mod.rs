@@ -87,7 +87,8 @@ fn run_full_scenario(
     }
     let mut command = acceptance_command(account, engine, "yes\n");
     let Some(tools) = engine_environment(engine, account) else { return };
-    command.envs(tools).args(options).arg("--prometheus").arg(prometheus::unpack(account));
+    // The test in `prometheus` waits for the alert.
+    command.envs(tools).args(options).args(["--skip-alert", "--prometheus"]).arg(prometheus::unpack(account));
     let mut formatted = std::collections::BTreeSet::new();
     account.finish(command, 0, |hypervisor, _| {
         watch(hypervisor);
@@ -107,14 +108,7 @@ fn run_full_scenario(
     account.assert_clean();
 }
 
-#[test]
-#[ignore = "deep: whole-aws"]
-fn the_full_scenario_passes_with_the_sdk() {
-    if prerequisites_met() {
-        run_full_scenario(&mut EmulatedAccount::new(1), "sdk", &[], |_| {});
-    }
-}
-
+/// `existing` runs the scenario with the other engine, in the other kind of VPC.
 #[test]
 #[ignore = "deep: whole-aws"]
 fn the_full_scenario_passes_with_terraform() {
@@ -123,20 +117,34 @@ fn the_full_scenario_passes_with_terraform() {
     }
 }
 
-#[test]
-fn the_short_scenario_passes() {
+/// Runs `init`, `up`, `verify sg-rules`, `rolling-restart` and `down`, as a new user does.
+fn run_whole_path(engine: &str) {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     if !prerequisites_met() {
         return;
     }
     let mut account = EmulatedAccount::new(TIME_SCALE);
-    let mut command = acceptance_command(&mut account, "sdk", "yes\n");
-    command.arg("--short");
+    let Some(tools) = engine_environment(engine, &account) else { return };
+    account.kvctl(&format!("cluster init {PROJECT}-dev --provider aws"), 0);
+
+    let mut command = acceptance_command(&mut account, engine, "yes\n");
+    command.envs(tools).arg("--main-commands");
     account.finish(command, 0, |_, _| {});
+
     let report = read_report(&account);
-    assert_eq!(report.matches("| passed |").count(), 4, "{report}");
+    assert_eq!(report.matches("| passed |").count(), 6, "{report}");
     assert_eq!(account.hypervisor.launched, 3);
     account.assert_clean();
+}
+
+#[test]
+fn the_whole_path_passes_with_the_sdk() {
+    run_whole_path("sdk");
+}
+
+#[test]
+fn the_whole_path_passes_with_terraform() {
+    run_whole_path("terraform");
 }
 
 #[test]
