@@ -44,10 +44,16 @@ cd "$(dirname "$0")/.."
 export KVSTORE_TEST_SECONDS="${KVSTORE_TEST_SECONDS:-10800}"
 . .ci/bounded.sh
 
-build=--workspace
+# A repeated search finds something new only with a new seed.
+export KVSTORE_SEED="${KVSTORE_SEED:-$(($(od -A n -N 3 -t u4 /dev/urandom) * 100 + $$ % 100))}"
+is_full() { [ "${KVSTORE_FULL:-}" = 1 ]; }
+# size FULL [SMALL]: the size of a search in this run, by default a tenth of the full one.
+size() { if is_full; then echo "$1"; else echo "${2:-$(($1 / 10))}"; fi; }
+
 # kvnode's tests with real processes, as it is shipped: for many keys, and for figures.
 optimised="--release -p kvnode --test it"
 tests() { sh .ci/nextest.sh run --profile deep --locked $build "$@"; }
+build_programs() { cargo test --locked $build --test it --no-run; }
 
 # Runs the marked tests of a part. nextest cannot filter by the reason of `ignore`, so names come from the sources.
 marked() {
@@ -59,99 +65,111 @@ marked() {
     for name in $names; do
         echo "$found" | grep -q " $name\$" || { echo "the deep test $name was not found in this build" >&2; exit 1; }
     done
-    # The scenarios on machines report each step as they go.
-    case $1 in whole-aws | takeover | arm) live=--no-capture ;; *) live= ;; esac
-    tests --run-ignored only $live -- --exact $names
+    tests --run-ignored only -- --exact $names
+}
+
+# Installs what a part needs on a new machine. Only the parts that call AWS compile its SDK.
+prepare() {
+    build="--workspace --no-default-features"
+    case $1 in
+    aws | terraform | terraform-changes | opentofu | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
+    machines | whole-aws | takeover | arm) build=--workspace && sh .ci/hosts.sh ;;
+    hosts | dist) sh .ci/hosts.sh ;;
+    esac
+    case $1 in terraform | terraform-changes | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
 }
 
 run() {
-    case $1 in
-    aws | terraform | opentofu | sweep | mixtures) sh .ci/emulator.sh ;;
-    machines | hosts | whole-aws | takeover | arm | dist) sh .ci/hosts.sh ;;
-    esac
+    prepare "$1"
     case $1 in
     storage)
-        KVSTORE_POWER_CUTS=200 KVSTORE_BIT_FLIPS=500 tests --lib storage::
+        KVSTORE_POWER_CUTS=$(size 200) KVSTORE_BIT_FLIPS=$(size 500) tests --lib storage::
         KVSTORE_DEEP=1 tests --test it durability::
         ;;
-    simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=3000 tests --lib apply::simulation ;;
+    simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=$(size 3000) tests --lib apply::simulation ;;
     repairs) KVSTORE_DEEP=1 tests --lib verify::tests::heal verify::tests::diagram verify::tests::traffic_matrix ;;
     histories) KVSTORE_DEEP=1 tests --test it linearizability:: conditional:: updates:: ;;
-    soak) KVSTORE_SOAK_SECONDS=600 tests --test it load_causes_no_false_deaths ;;
+    soak) KVSTORE_SOAK_SECONDS=$(size 600) tests --test it load_causes_no_false_deaths ;;
     kvsim)
         cargo build --locked --profile simulation -p kvsim-cluster
         # A run uses one thread. xargs fails if any range does.
-        seq 0 500 9500 | xargs -n 1 -P "$(nproc)" $bounded target/simulation/kvsim-cluster run --seeds 500 --from
+        seq "$KVSTORE_SEED" 100 $((KVSTORE_SEED + $(size 10000) - 1)) |
+            xargs -n 1 -P "$(nproc)" $bounded target/simulation/kvsim-cluster run --seeds 100 --from
         build="--cargo-profile simulation -p kvsim-cluster --lib"
         ;;
     ring)
         build=$optimised
-        export KVSTORE_DEEP=1 KVSTORE_RING_KEYS="${KVSTORE_RING_KEYS:-1000000}"
+        export KVSTORE_DEEP=1 KVSTORE_RING_KEYS="${KVSTORE_RING_KEYS:-$(size 1000000)}"
         ;;
     faults)
         build=$optimised
-        for keys in 0 1000000; do KVSTORE_DEEP=1 KVSTORE_FAULTS_KEYS=$keys KVSTORE_FAULTS_SECONDS=600 tests faults::; done
+        export KVSTORE_DEEP=1 KVSTORE_FAULTS_SEED="$KVSTORE_SEED"
+        # Only a run of five minutes changes the ring, collects tombstones and compares the stores.
+        KVSTORE_FAULTS_SECONDS=$(size 600 300) tests faults::
+        KVSTORE_FAULTS_KEYS=$(size 1000000) KVSTORE_FAULTS_SECONDS=$(size 600) tests faults::
         ;;
     churn) build=$optimised ;;
     upgrade)
         # First, because the previous release reuses the dependencies.
-        cargo test --workspace --locked --test it --no-run
+        build_programs
         previous=$(sh .ci/previous.sh)
-        older=$(sh .ci/previous.sh 0.4.0)
-        oldest=$(sh .ci/previous.sh 0.3.0)
-        [ -n "$previous" ] && [ -n "$older" ] && [ -n "$oldest" ] || return 0
-        for release in "$previous" "$older" "$oldest"; do
-            sh .ci/released-tests.sh "${release##*/}"
-            KVSTORE_PREVIOUS=$release sh .ci/python.sh tests/test_upgrade.py
+        older=$(for version in 0.5.0 0.4.0 0.3.0; do sh .ci/previous.sh $version || exit; done)
+        [ -n "$previous" ] && [ -n "$older" ] || return 0
+        older_kvctls=$(echo "$older" | sed 's,$,/kvctl,' | paste -s -d :)
+        for version in "${previous##*/}" $(echo "$older" | sed 's,.*/,,'); do
+            sh .ci/released-tests.sh $version
+            KVSTORE_PREVIOUS=${previous%/*}/$version sh .ci/python.sh tests/test_upgrade.py
         done
         KVSTORE_PREVIOUS=$previous KVNODE=$previous/kvnode sh .ci/python.sh tests/test_upgrade.py
-        export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" KVSTORE_OLDER_KVCTL="$older/kvctl:$oldest/kvctl" NEXTEST_TEST_THREADS=1
+        export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" KVSTORE_OLDER_KVCTL="$older_kvctls" NEXTEST_TEST_THREADS=1
         ;;
     takeover)
         cargo test --workspace --locked --test machine --no-run
-        previous=$(sh .ci/previous.sh)
+        previous=$(KVSTORE_PREVIOUS_AWS=1 sh .ci/previous.sh)
         [ -n "$previous" ] || return 0
         export KVSTORE_PREVIOUS_KVNODE="$previous/kvnode"
         ;;
-    # All that no other part has, so that no test that tries a sample is forgotten here.
     aws)
         export KVSTORE_DEEP=1
-        tests -E 'binary(aws) - test(terraform::) - test(sweep::)'
+        # The modules of which `make test-all` runs only a sample.
+        sampled=$(cd kvctl/tests/aws && grep -rl 'sample::.*pick_evenly' -- * | sed -E 's,(/mod)?\.rs$,::,; s,/,::,g')
+        tests -E "binary(aws) & test(/^($(echo $sampled | tr ' ' '|'))/)"
         ;;
-    terraform) sh .ci/terraform.sh modules real options example upgrade ;;
+    modules) sh .ci/terraform.sh modules real options example upgrade ;;
     opentofu) sh .ci/terraform-versions.sh ;;
     differential)
-        cargo test --workspace --locked --test it --no-run
-        $bounded sh .ci/differential.sh
+        build_programs
+        $bounded sh .ci/differential.sh --rounds "$(size 25 3)" --seed "$KVSTORE_SEED"
         ;;
     sweep) KVSTORE_DEEP=1 tests -E 'binary(aws) & test(sweep::)' ;;
-    mixtures) export KVCTL_SEEDS=200 ;;
+    mixtures) export KVCTL_SEEDS="$(size 200)" ;;
     machines)
         export KVSTORE_DEEP=1
-        tests -E 'binary(hosts)'
+        tests -E 'binary(hosts) & test(playbooks_bootstrap_operate_and_decommission_hosts)'
         ;;
     hosts) sh .ci/hosts-deep.sh ;;
     clients) export NEXTEST_TEST_THREADS=1 ;;
     locks)
-        cargo test --workspace --locked --test it --no-run
+        build_programs
         KVSTORE_DEEP=1 sh .ci/python.sh -s -k 'contention or service or replaced'
         ;;
     portable) $bounded sh .ci/portable.sh ;;
-    fuzz) sh .ci/fuzz.sh ;;
+    fuzz) KVSTORE_FUZZ_SECONDS=${KVSTORE_FUZZ_SECONDS:-$(size 600)} sh .ci/fuzz.sh ;;
     arm) $bounded sh .ci/dist/arm.sh ;;
     dist)
         # The programs of the tests: those that are shipped take much longer to compile, and are packed the same way.
-        cargo test --workspace --locked --test it --no-run
+        build_programs
         sh .ci/dist.sh target/debug target/dist-tried
         $bounded sh .ci/dist/try.sh target/dist-tried
         ;;
     kubernetes)
-        cargo test --workspace --locked --test it --no-run
+        build_programs
         sh .ci/kubernetes.sh deep
         ;;
     advisories) sh .ci/deny.sh advisories ;;
     esac
     marked "$1"
+    if is_full; then marked "$1, full size"; fi
 }
 
 if [ "${1:-}" = --part ]; then
@@ -159,7 +177,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws terraform opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws terraform terraform-changes modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -181,7 +199,7 @@ for part; do
     dist) needed="buildah jq micromamba" ;;
     portable) needed="debootstrap micromamba terraform ip tc readelf strip" ;;
     page) needed=chromium ;;
-    terraform) needed=terraform ;;
+    terraform | terraform-changes | modules) needed=terraform ;;
     whole-aws | takeover) needed="terraform haproxy nft" ;;
     *) needed= ;;
     esac
@@ -189,13 +207,14 @@ for part; do
 done
 [ -z "$missing" ] || { echo "nothing was run; install these, or name other parts:$missing" >&2; exit 1; }
 # A failed part does not stop the run, because the other parts would then need hours again.
+echo "NOTE: KVSTORE_SEED=$KVSTORE_SEED repeats the searches of this run."
 results= status=0
 for part; do
     printf '\n== %s  (%s)\n' "$part" "$(date +%H:%M:%S)"
     began=$(date +%s) result=passed
     # In a shell of its own, because `set -e` has no effect on the left of `||`.
     sh .ci/deep.sh --part "$part" || { result=FAILED status=1; }
-    results=$(printf '%s\n%-11s %s %6d s' "$results" "$part" "$result" $(($(date +%s) - began)))
+    results=$(printf '%s\n%-17s %s %6d s' "$results" "$part" "$result" $(($(date +%s) - began)))
 done
 printf '%s\n' "$results"
 exit "$status"

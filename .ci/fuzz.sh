@@ -27,20 +27,18 @@ fuzz() {
     # libFuzzer's own limit on allocations needs a sanitizer. The cap on the address space also catches a trusted length
     # field whose memory is never touched.
     prlimit --as=1073741824 "$work/$(rustc --print host-tuple)/release/$1" "$corpus" \
-        -max_total_time="${KVSTORE_FUZZ_SECONDS:-600}" -max_len=65536 -timeout=30 -rss_limit_mb=512 \
+        -max_total_time="${KVSTORE_FUZZ_SECONDS:-600}" -seed="${KVSTORE_SEED:-0}" -max_len=65536 -timeout=30 -rss_limit_mb=512 \
         -artifact_prefix="$work/artifacts/$1-" >"$work/$1.log" 2>&1
 }
+
+if [ "${1:-}" = --one ]; then
+    fuzz "$2" || { tail -n 40 "$work/$2.log" >&2 && echo "fuzzing failed: $2" >&2 && exit 1; }
+    echo "$2: $(grep DONE "$work/$2.log")"
+    exit
+fi
 
 if [ "${1:-}" = --no-build ]; then shift; else build; fi
 # shellcheck disable=SC2046  # Target names contain no spaces.
 [ "$#" -gt 0 ] || set -- $(cargo fuzz list --fuzz-dir kvnode/fuzz)
-failed=
-for target; do
-    if fuzz "$target"; then
-        echo "$target: $(grep DONE "$work/$target.log")"
-    else
-        tail -n 40 "$work/$target.log" >&2
-        failed="$failed $target"
-    fi
-done
-[ -z "$failed" ] || { echo "fuzzing failed:$failed" >&2; exit 1; }
+# A target uses one core. xargs fails if any target does.
+printf '%s\n' "$@" | xargs -n 1 -P "$(nproc)" sh .ci/fuzz.sh --one

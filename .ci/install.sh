@@ -17,6 +17,11 @@ missing=()
 for pair in "${wanted[@]}"; do
     command -v "${pair%%:*}" >/dev/null || missing+=("${pair##*:}")
 done
+# Ubuntu lacks the keys with which debootstrap checks Debian's packages.
+[ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
+if [ "${1:-}" = deep ] && ! [ -e /usr/aarch64-linux-gnu/lib/libgcc_s.so.1 ]; then
+    missing+=(libc6-arm64-cross libgcc-s1-arm64-cross)
+fi
 python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || missing+=(python3 python3-venv)
 if [ "${#missing[@]}" -gt 0 ]; then
     apt-get update

@@ -1,7 +1,7 @@
 #!/bin/sh
 # `sh .ci/previous.sh [VERSION]` builds a release, by default the last one, and prints the directory that holds it:
 #
-#   kvnode, kvctl   its programs; only the last release has the AWS SDK
+#   kvnode, kvctl   its programs; they have the AWS SDK only after a call with KVSTORE_PREVIOUS_AWS=1
 #   source/         its files
 #   tests           its process tests of kvctl, which run the programs that are put into target/debug/ beside them
 #
@@ -24,6 +24,11 @@ if ! git rev-parse --quiet --verify "$released^{commit}" >/dev/null; then
     [ "${CI:-}" != true ]
     exit
 fi
+options=--no-default-features
+if [ "${KVSTORE_PREVIOUS_AWS:-}" = 1 ]; then
+    options=
+    [ -e "$folder/with-aws" ] || rm -f "$folder/made"
+fi
 if [ "$(cat "$folder/made" 2>/dev/null || true)" != "$released $folder" ]; then
     rm -rf "$folder"
     mkdir -p "$folder/source" "$folder/target/debug"
@@ -32,8 +37,7 @@ if [ "$(cat "$folder/made" 2>/dev/null || true)" != "$released $folder" ]; then
     sed -n '/^\[profile\./,$p' Cargo.toml >>"$folder/source/Cargo.toml"
     # With a name of their own, kvctl's tests are built without kvnode's.
     printf '[[test]]\nname = "kvctl-processes"\npath = "tests/it/main.rs"\n' >>"$folder/source/kvctl/Cargo.toml"
-    options=
-    if [ "$version" != "$last" ]; then
+    if [ "$version" = 0.3.0 ] || [ "$version" = 0.4.0 ]; then
         # Today's features of crates that the release's Cargo.lock already pins. No version changes.
         cat >>"$folder/source/kvctl/Cargo.toml" <<'END'
 [target.'cfg(unix)'.dependencies]
@@ -44,7 +48,6 @@ proc-macro2 = { version = "1", features = ["span-locations"] }
 tracing = "0.1"
 END
         cargo update --workspace --manifest-path "$folder/source/Cargo.toml"
-        options=--no-default-features
     fi
     for part in .fingerprint build deps; do
         [ ! -d "target/debug/$part" ] || cp -al "target/debug/$part" "$folder/target/debug/"
@@ -56,6 +59,7 @@ END
     cp "$folder/target/debug/kvnode" "$folder/target/debug/kvctl" "$folder/"
     find "$folder/target/debug/deps" -name 'kvctl_processes-*' -perm -u+x -exec cp {} "$folder/tests" \;
     rm -rf "$folder/target"
+    [ -n "$options" ] || : >"$folder/with-aws"
     echo "$released $folder" >"$folder/made"
 fi
 echo "$folder"

@@ -62,6 +62,8 @@ for module in $modules; do cp terraform/.terraform.lock.hcl "$copy/$module/"; do
 # Terraform is told nothing by this machine's own settings.
 configuration=$work/cli.tfrc
 export TF_CLI_CONFIG_FILE="$configuration" TF_IN_AUTOMATION=1 CHECKPOINT_DISABLE=1
+# Go's garbage collector otherwise takes almost half of Terraform's CPU time.
+export GOGC="${GOGC:-400}"
 unset TF_DATA_DIR TF_WORKSPACE TF_CLI_ARGS TF_LOG || true
 echo 'disable_checkpoint = true' >"$configuration"
 mirror=$(find_mirror)
@@ -69,8 +71,19 @@ if [ -z "$mirror" ]; then
     # Fetched once and kept: the emulated AWS stands in a network that reaches no registry.
     mirror=$work/mirror
     echo "provider from the registry, kept in $mirror"
-    [ -d "$mirror/registry.terraform.io/hashicorp/aws" ] ||
-        timeout 600 terraform -chdir="$copy" providers mirror "$mirror" >"$work/mirror.log" 2>&1 || rm -rf "$mirror"
+    if ! [ -d "$mirror/registry.terraform.io/hashicorp/aws" ]; then
+        rm -rf "$mirror" "$mirror.part"
+        mkdir "$mirror.part"
+        # A plugin cache has the layout of an unpacked mirror, to which each test can link instead of unpacking 700 MB.
+        if TF_PLUGIN_CACHE_DIR=$mirror.part timeout 600 terraform -chdir="$copy/bootstrap" init -input=false -no-color \
+            -backend=false >"$work/mirror.log" 2>&1; then
+            mv "$mirror.part" "$mirror"
+        else
+            leave_out "the provider hashicorp/aws cannot be downloaded; see $work/mirror.log"
+        fi
+        rm -rf "$copy/bootstrap/.terraform"
+        cp terraform/bootstrap/.terraform.lock.hcl "$copy/bootstrap/"
+    fi
     mkdir -p "$mirror"
 else
     echo "provider from the mirror $mirror"

@@ -8,6 +8,9 @@ on:
       parts:
         description: Parts of .ci/deep.sh, separated by spaces. All of them if empty.
         type: string
+      full:
+        description: Run the searches at their full size, as the weekly run does.
+        type: boolean
   workflow_call:
     inputs:
       parts:
@@ -52,12 +55,20 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      # The oldest and the newest Ansible need other versions of Python than the runner's.
+      - if: matrix.part == 'hosts'
+        uses: actions/setup-python@v5
+        with:
+          python-version: |
+            3.13
+            3.11
       # Only the part that runs on every push is worth space in the cache.
       - if: matrix.part == 'upgrade'
         uses: Swatinem/rust-cache@v2
       - name: make test-deep, as root because some parts boot test machines
         env:
           PART: ${{ matrix.part }}
+          KVSTORE_FULL: ${{ (github.event_name == 'schedule' || inputs.full) && 1 || 0 }}
         run: |
           as_root() { sudo --preserve-env env "PATH=$PATH:$PWD/target/tools/bin" "HOME=$HOME" "$@"; }
           as_root bash .ci/install.sh deep

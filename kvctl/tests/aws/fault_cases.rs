@@ -185,9 +185,10 @@ fn check_mixture(bed: &AwsTestBed, seed: u64, stats: &MixtureStats) {
 fn fault_mixtures_converge_by_the_second_run() {
     let Some(bed) = AwsTestBed::start() else { return };
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
+    let first = testkit::search::first_seed();
     let seeds = match number("KVCTL_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("KVCTL_SEEDS").unwrap_or(DEFAULT_SEED_COUNT),
+        None => first..first + number("KVCTL_SEEDS").unwrap_or(DEFAULT_SEED_COUNT),
     };
     let stats = MixtureStats::default();
     let next = AtomicU64::new(seeds.start);

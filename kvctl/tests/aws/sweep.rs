@@ -2,7 +2,8 @@
 //!
 //! Each round kills an `up` at one call and the following `down` at another. The call takes effect but kvctl gets no
 //! response, so every intermediate state occurs. A kill before a call would leave the same state as one after the
-//! previous call. Runs a sample of the calls, or all with `KVSTORE_DEEP=1`, on parallel test beds.
+//! previous call. Runs a sample of the calls, or every tenth with `KVSTORE_DEEP=1`, on parallel test beds.
+//! `KVSTORE_FULL=1` adds the others.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -50,11 +51,14 @@ fn kill_and_resume_up_and_down(bed: &AwsTestBed, up: usize, down: usize) {
 fn up_and_down_converge_after_kill_at_any_call() {
     let Some(bed) = AwsTestBed::start() else { return };
     let (up, down) = count_calls(&bed);
-    let all = is_deep_run();
-    let rounds = if all { up.max(down) } else { SAMPLED_ROUNDS };
+    let is_deep = is_deep_run();
+    let stride = if testkit::search::is_full_size() { 1 } else { 10 };
+    let offset = usize::try_from(testkit::search::first_seed()).expect("it fits") % stride;
+    let rounds = if is_deep { up.max(down).div_ceil(stride) } else { SAMPLED_ROUNDS };
     // Some indexes may not be reached, because the number of readiness polls depends on timing.
-    let index =
-        |round: usize, calls: usize| if all { round % calls } else { (round * calls + calls / 2) / SAMPLED_ROUNDS };
+    let index = |round: usize, calls: usize| {
+        if is_deep { (round * stride + offset) % calls } else { (round * calls + calls / 2) / SAMPLED_ROUNDS }
+    };
     let next = AtomicUsize::new(0);
     let work = |bed: &AwsTestBed| {
         loop {

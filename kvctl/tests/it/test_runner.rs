@@ -107,8 +107,8 @@ fn builds_and_documented_installs_are_locked() {
 fn every_ignored_test_belongs_to_a_deep_part() {
     let script = std::fs::read_to_string(repository_root().join(".ci/deep.sh")).expect("the script");
     let parts = script.lines().find_map(|line| line.strip_prefix("parts=")).expect("the list of parts");
-    let valid: Vec<_> =
-        parts.trim_matches('"').split(' ').map(|part| format!("#[ignore = \"deep: {part}\"]")).collect();
+    let attributes = |part| ["", ", full size"].map(|size| format!("#[ignore = \"deep: {part}{size}\"]"));
+    let valid: Vec<_> = parts.trim_matches('"').split(' ').flat_map(attributes).collect();
     let mut found = 0;
     for path in find_files(&repository_root(), "rs") {
         let text = std::fs::read_to_string(&path).expect("a source file");

@@ -7,6 +7,8 @@
 #[doc(hidden)]
 pub mod executable;
 #[doc(hidden)]
+pub mod search;
+#[doc(hidden)]
 pub mod transcript;
 
 use std::fs::OpenOptions;

@@ -159,7 +159,7 @@ async fn disk_memory_and_latency_level_off_over_gc_cycles() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "deep: churn"]
+#[ignore = "deep: churn, full size"]
 async fn million_dead_keys_are_collected_and_leave_no_cost() {
     let cluster = start_cluster(128).await;
     let first = run_small_cycle(&cluster).await;
@@ -209,7 +209,7 @@ async fn next_run_shrinks_store(cluster: &ProcessCluster) -> bool {
 
 /// Expired keys are left out, because they only become garbage after an hour.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "deep: churn"]
+#[ignore = "deep: churn, full size"]
 async fn automatic_gc_outpaces_clients_at_full_rate() {
     let cluster = start_cluster(128).await;
     let clients = [0, 1, 2].map(|node| cluster.client_with_timeout(node, Role::Write, WAIT_TIMEOUT));

@@ -44,7 +44,9 @@ fn check_up_and_down(name: &str, seed: u64, faults: &CloudFaults) -> Result<(), 
 
 fn check_seeds(name: &str, faults: impl Fn(u64) -> CloudFaults) {
     let seeds = seed_count();
-    let wrong: Vec<String> = (0..seeds).filter_map(|seed| check_up_and_down(name, seed, &faults(seed)).err()).collect();
+    let first = testkit::search::first_seed();
+    let wrong: Vec<String> =
+        (first..first + seeds).filter_map(|seed| check_up_and_down(name, seed, &faults(seed)).err()).collect();
     assert!(wrong.is_empty(), "{} of {seeds}:\n{}", wrong.len(), wrong.join("\n"));
 }
 

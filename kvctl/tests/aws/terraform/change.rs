@@ -4,12 +4,12 @@
 
 use super::kit::TerraformTestBed;
 use crate::change::cluster::{RunningAwsCluster, UP};
-use crate::change::{LARGER_INSTANCE_TYPE, OTHER_ZONE, move_to_graviton, repair};
+use crate::change::{OTHER_ZONE, move_to_graviton, repair};
 use crate::instances::bed_with_node_addresses;
 use crate::proxy::FaultEffect::KillBefore;
 
 #[test]
-#[ignore = "deep: terraform"]
+#[ignore = "deep: terraform-changes"]
 fn zone_replacement_resumes_after_up_is_killed() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
@@ -23,50 +23,30 @@ fn zone_replacement_resumes_after_up_is_killed() {
 }
 
 #[test]
-#[ignore = "deep: terraform"]
-fn instances_are_replaced_one_at_a_time() {
-    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
-    let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
-    let cluster = RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line));
-    cluster.write_spec(LARGER_INSTANCE_TYPE);
-    cluster.kvctl(UP, 0);
-    cluster.assert_replaced_one_at_a_time(3);
-    assert!(lab.inventory().of_kind("instance").iter().all(|line| line.contains("m6i.xlarge")));
-    cluster.assert_converged("a1 b1 c1");
-}
-
-#[test]
-#[ignore = "deep: terraform"]
+#[ignore = "deep: terraform-changes"]
 fn a_cluster_moves_to_graviton_one_node_at_a_time() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
     move_to_graviton(&RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line)));
+    assert!(lab.inventory().of_kind("instance").iter().all(|line| line.contains("m7g.large")));
 }
 
 #[test]
-#[ignore = "deep: terraform"]
-fn hung_instance_and_failed_volume_are_replaced() {
+#[ignore = "deep: terraform-changes"]
+fn hung_instance_failed_volume_and_old_image_are_replaced() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
     let cluster = RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line));
     repair::replace_hung_instance(&cluster);
     repair::replace_failed_volume(&cluster);
+    repair::refresh_image(&cluster);
 }
 
 #[test]
-#[ignore = "deep: terraform"]
+#[ignore = "deep: terraform-changes"]
 fn dead_zone_is_left() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
     let cluster = RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line));
     repair::leave_dead_zone(&cluster);
-}
-
-#[test]
-#[ignore = "deep: terraform"]
-fn old_image_is_reported_and_refreshed() {
-    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
-    let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
-    let cluster = RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line));
-    repair::refresh_image(&cluster);
 }

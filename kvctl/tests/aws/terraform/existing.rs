@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use super::kit::{DOWN, STATE_BUCKET, TerraformTestBed, UP};
+use super::kit::{STATE_BUCKET, TerraformTestBed, UP};
 use crate::commands::{existing_roles, networks};
 use crate::harness::CLUSTER;
 
@@ -44,11 +44,8 @@ fn both_engines_plan_the_same_without_nat_and_in_an_existing_vpc() {
     lab.kvctl("compare engines -f cluster.yaml").exits(0);
 }
 
-#[test]
-#[ignore = "deep: terraform"]
-fn a_state_whose_addresses_have_no_index_plans_no_change() {
-    let Some(lab) = TerraformTestBed::start() else { return };
-    lab.kvctl(UP).exits(0);
+/// Rewrites the state of a running cluster with the addresses of an early release, and checks that nothing changes.
+pub(super) fn check_addresses_without_index(lab: &TerraformTestBed) {
     let (client, path) = (lab.bed.client(), format!("/{STATE_BUCKET}/{CLUSTER}/terraform.tfstate"));
     let mut state: Value = serde_json::from_str(&client.s3("GET", &path, "").body).expect("a state");
     let blocks = state["resources"].as_array_mut().expect("resources").iter_mut();
@@ -61,6 +58,4 @@ fn a_state_whose_addresses_have_no_index_plans_no_change() {
         let run = lab.kvctl(line);
         assert!(run.exits(0).stdout.to_lowercase().contains("no changes") && lab.changes().is_empty(), "{run}");
     }
-    lab.kvctl(DOWN).exits(0);
-    assert_eq!(lab.inventory().lines, [""; 0]);
 }

@@ -8,6 +8,7 @@ use crate::{backups, harness};
 const PLAN: &str = "cluster plan --provider aws --engine terraform";
 
 #[test]
+#[ignore = "deep: terraform"]
 fn creates_and_deletes_reference_network() {
     let Some(lab) = TerraformTestBed::start() else { return };
     lab.bed.enforce_policy_parts(harness::ALL_POLICY_PARTS, "");
@@ -67,6 +68,8 @@ fn up_and_down_are_idempotent() {
         let run = lab.kvctl(line);
         assert!(run.exits(0).stdout.contains(expected), "{line}: {run}");
     }
+    super::existing::check_addresses_without_index(&lab);
+
     let run = lab.kvctl(DOWN);
     run.exits(0);
     lab.inventory().assert_lines(&before.lines, &run);
@@ -102,9 +105,8 @@ fn down_keeps_volumes_and_up_imports_them() {
     let screen = TerminalRun::start(&lab.command(&format!("{DOWN} --dry-run")), 80).exits(10);
     assert!(screen.contains(r#"3 lb_target_group_attachment: node["a1"], node["b1"], node["c1"]"#), "{screen}");
     assert!(!screen.contains("arn:"), "{screen}");
-    let run = lab.kvctl(DOWN);
-    run.exits(0);
-    lab.inventory().assert_lines(&[], &run);
+
+    super::managers::check_sdk_refusal_and_delete(&lab);
 }
 
 #[test]

@@ -24,11 +24,8 @@ fn terraform_engine_refuses_sdk_cluster() {
     lab.bed.inventory().assert_lines(&[], &"the engine that made it removes it");
 }
 
-#[test]
-#[ignore = "deep: terraform"]
-fn sdk_engine_refuses_terraform_cluster() {
-    let Some(lab) = TerraformTestBed::start() else { return };
-    lab.kvctl(UP).exits(0);
+/// Checks that the SDK engine refuses Terraform's running cluster, and then deletes that from another machine.
+pub(super) fn check_sdk_refusal_and_delete(lab: &TerraformTestBed) {
     let before = lab.bed.inventory();
     let elsewhere = format!("{} --engine sdk", harness::DOWN);
     for line in [

@@ -191,8 +191,10 @@ mod tests {
         for state in states.iter().chain([&Acceptor::NEW]) {
             let stored = encode(state);
             assert_eq!(decode(stored.clone()).as_ref(), Some(state));
-            for length in 0..stored.len() - 5 {
-                assert_ne!(decode(stored.slice(..length)).as_ref(), Some(state), "{length}");
+            // A value is the rest of its row, so this format cannot notice a cut within the value.
+            let header = stored.strip_suffix(b"value").unwrap_or(&stored);
+            for length in 0..header.len() {
+                assert_eq!(decode(stored.slice(..length)), None, "{length}");
             }
         }
     }

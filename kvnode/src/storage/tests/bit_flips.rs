@@ -121,7 +121,7 @@ fn run(engine: &Engine, large: bool, rounds: u64, random: &mut Random) -> BTreeM
 #[test]
 fn every_flipped_bit_and_truncation_is_harmless_or_noticed() {
     let rounds: u64 = std::env::var("KVSTORE_BIT_FLIPS").ok().and_then(|text| text.parse().ok()).unwrap_or(12);
-    let mut random = Random(11);
+    let mut random = Random(11 + testkit::search::first_seed());
     for engine in &Engine::ON_DISK {
         for large in [true, false] {
             let outcomes = run(engine, large, rounds / 2, &mut random);

@@ -63,7 +63,7 @@ fn cut_power(engine: &Engine) {
     let dir = tempfile::tempdir().expect("folder");
     let config = |dir: &Path| on_disk_config(engine, dir);
     let storage = Storage::open(config(dir.path())).expect("opens");
-    let mut random = Random(7);
+    let mut random = Random(7 + testkit::search::first_seed());
     let mut acknowledged: BTreeMap<Key, Record> = BTreeMap::new();
     // Nearly a segment, so that the rounds soon cross into the next.
     for round in 0..150 {
