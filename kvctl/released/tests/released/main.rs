@@ -19,3 +19,6 @@ mod v0_4_0 { mod libraries; mod paths; }
 #[rustfmt::skip]
 #[expect(unused, reason = "generated, and never called")]
 mod v0_5_0 { mod libraries; mod paths; }
+#[rustfmt::skip]
+#[expect(unused, reason = "generated, and never called")]
+mod v0_6_0 { mod libraries; mod paths; }
