@@ -5,7 +5,7 @@ line once it listens, and ends when PARENT_PID is gone. Settings, such as how lo
 written as JSON at /strict/settings; POST /strict/reset forgets all resources and goes back to the settings that it was
 started with. POST /strict/boot gives running instances stand-ins, which execute commands. The guards are in the package
 `strict`, one module for each family of resources, and each has a conformance test in ../conformance. It delivers no
-packets.
+packets. The account starts empty: POST /strict/neighbours makes it a used one, and GET lists changes to the neighbours.
 """
 
 import os

@@ -5,7 +5,7 @@ import json
 from . import answers, balancers, consoles, groups, identities, lean, machines, network, parameters, requests, sessions, stand_ins
 from . import addresses, certificates, endpoints, failures, launches, sharing
 from . import buckets, objects
-from . import alerts, propagation
+from . import alerts, neighbours, organisation, propagation, volumes
 from .authorization import enforce
 from .core import STATE, install_service
 
@@ -29,6 +29,8 @@ def install() -> None:
     buckets.install()
     objects.install()
     alerts.install()
+    organisation.install()
+    volumes.install()
     for service, response in (
         ("acm", AWSCertificateManagerResponse),
         ("ec2", EC2Response),
@@ -44,7 +46,7 @@ def install() -> None:
 
 
 def control(application):
-    """Adds /strict/settings, /strict/reset, /strict/denied and /strict/boot before moto's own paths."""
+    """Adds /strict/settings, /strict/reset, /strict/denied, /strict/neighbours and /strict/boot before moto's own paths."""
     application = alerts.translate_cbor(enforce(propagation.hide_new_objects(application)))
 
     def answer(environ, start_response):
@@ -57,20 +59,24 @@ def control(application):
             stand_ins.boot(json.loads(body)["folder"], environ["SERVER_PORT"])
             status, text = "200 OK", b"{}"
         else:
-            status, text = _control(environ["REQUEST_METHOD"], path, body)
+            status, text = _control(application, environ["REQUEST_METHOD"], path, body)
         start_response(status, [("Content-Type", "application/json"), ("Content-Length", str(len(text)))])
         return [text]
 
     return answer
 
 
-def _control(method: str, path: str, body: bytes):
+def _control(application, method: str, path: str, body: bytes):
     with STATE.lock:
         try:
             if path == "/strict/reset" and method == "POST":
                 STATE.reset()
             elif path == "/strict/settings" and method == "POST":
                 STATE.settings.update(json.loads(body))
+            elif path == "/strict/neighbours" and method == "POST":
+                neighbours.add(application, json.loads(body).get("required_tags", []))
+            elif path == "/strict/neighbours":
+                return "200 OK", json.dumps(neighbours.changes(application)).encode()
             elif path == "/strict/denied":
                 return "200 OK", json.dumps(STATE.denied).encode()
             elif path != "/strict/settings":

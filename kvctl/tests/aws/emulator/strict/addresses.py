@@ -1,16 +1,18 @@
 """Private addresses: no two interfaces share one, and EC2 picks them as inconveniently as it may.
 
 AWS promises nothing about the address that it picks. Here it is always the one that kvctl would give to a node next.
+The public addresses of load balancers are listed among the Elastic IPs, and use none of their quota.
 """
 
 from ipaddress import IPv4Address
 from itertools import chain
 from typing import Any
 
+from moto.core.responses import ActionResult
 from moto.ec2.models.elastic_network_interfaces import NetworkInterfaceBackend
 from moto.ec2.models.subnets import Subnet
 
-from .core import Call, guard
+from .core import Call, after, guard, result_of
 
 # Offsets in a subnet: AWS reserves the addresses before the first, and kvctl starts at the second.
 FIRST_USABLE, FIRST_NODE = 4, 11
@@ -63,3 +65,24 @@ def room_for_a_balancer(call: Call) -> None:
     for subnet in map(call.ec2.get_subnet, call.get("Subnets", [])):
         if subnet.available_ip_address_count < BALANCER_ROOM:
             call.refuse("InvalidSubnet", f"Not enough IP space available in {subnet.id}.")
+
+
+@after("ec2", "DescribeAddresses")
+def list_addresses_of_balancers(call: Call, result: ActionResult) -> ActionResult | None:
+    if call.get("AllocationIds") or call.get("PublicIps") or call.get("Filters"):
+        return None
+    public = [one for one in call.elb.load_balancers.values() if one.scheme != "internal"]
+    managed = [
+        {
+            "AllocationId": interface.id.replace("eni", "eipalloc"),
+            "AssociationId": interface.id.replace("eni", "eipassoc"),
+            "NetworkInterfaceId": interface.id,
+            "PublicIp": interface.public_ip,
+            "Domain": "vpc",
+            "PublicIpv4Pool": "amazon",
+            "ServiceManaged": "alb",
+        }
+        for balancer in public
+        for interface in balancer.strict_interfaces
+    ]
+    return ActionResult({"Addresses": [*result_of(result)["Addresses"], *managed]})

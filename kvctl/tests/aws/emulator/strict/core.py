@@ -34,6 +34,7 @@ DEFAULTS = {
     "instance_pending": 0.2,
     "instance_shutting_down": 0.2,
     "volume_moving": 0.05,
+    "volume_modifying": 1.0,
     "endpoint_moving": 0.3,
     "target_initial": 0.2,
     "target_draining": 0.2,
@@ -56,6 +57,15 @@ DEFAULTS = {
     "quota_nat_gateways_per_zone": 5,
     "quota_entries": 20,
     "quota_processors": 64,
+    # Whether the account is on the free plan, which launches only a few instance types.
+    "free_plan": False,
+    # The organisation's rules; see `organisation`. The exclusions are ids of VPCs and subnets.
+    "required_tags": [],
+    "copy_instance_tags": False,
+    "block_public_access": "off",
+    "public_access_exclusions": [],
+    # Ids of instances whose agent has died. SSM still accepts commands for them.
+    "silent_agents": [],
     # What goes wrong: "service:Action" that are not allowed; zones without room; NAT gateways still to fail, and why.
     "denied": [],
     "full_zones": [],
@@ -132,6 +142,8 @@ class State:
         self.denied = []
         # Folder and port for stand-ins, once a test has asked for them.
         self.boots = None
+        # The neighbours' VPC and their first descriptions, once a test has added them.
+        self.neighbours = None
         self._queue = []
         self._order = itertools.count()
 

@@ -54,6 +54,13 @@ def install() -> None:
     SecurityGroupRule.__hash__ = None
 
 
+@after("ec2", "CreateVpc")
+def default_group_admits_its_members(call, result):
+    vpc = result_of(result)["Vpc"].id
+    group = call.ec2.get_security_group_by_name_or_id("default", vpc).id
+    call.ec2.authorize_security_group_ingress(group, "-1", None, None, [], source_groups=[{"GroupId": group}], vpc_id=vpc)
+
+
 @guard("ec2", "CreateSecurityGroup")
 def group_name(call):
     name, description = call.get("GroupName", ""), call.get("Description", call.get("GroupDescription", ""))

@@ -1,4 +1,4 @@
-"""What can go wrong around a launch: an old or unfit image, the account's default EBS key, a termination by EC2."""
+"""What can go wrong around a launch: an unfit image, the account's limits and default EBS key, a termination."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -9,6 +9,8 @@ from moto.ec2.models.instances import StateReason
 from moto.ec2.responses import EC2Response
 
 from .core import STATE, Call, after, guard, result_of
+
+FREE_PLAN_TYPES = ("t3.micro", "t3.small", "t4g.micro", "t4g.small", "c7i-flex.large", "m7i-flex.large")
 
 
 def install() -> None:
@@ -48,6 +50,17 @@ def same_architecture(call: Call) -> None:
     image, kind = call.ec2.amis.get(call.get("ImageId")), INSTANCE_TYPES.get(call.get("InstanceType"))
     if image and kind and image.architecture not in kind["ProcessorInfo"]["SupportedArchitectures"]:
         call.refuse("InvalidParameterValue", f"The instance type does not match the architecture {image.architecture}.")
+
+
+@guard("ec2", "RunInstances")
+def within_account_limits(call: Call) -> None:
+    if STATE.settings.free_plan and call.get("InstanceType") not in FREE_PLAN_TYPES:
+        call.refuse("InvalidParameterCombination", "The specified instance type is not eligible for Free Tier.")
+
+    running = [one.instance_type for one in call.ec2.all_instances() if one.state in ("pending", "running")]
+    kinds = [INSTANCE_TYPES[name] for name in [*running, call.get("InstanceType")] if name in INSTANCE_TYPES]
+    if sum(kind["VCpuInfo"]["DefaultVCpus"] for kind in kinds) > STATE.settings.quota_processors:
+        call.refuse("VcpuLimitExceeded", f"The request exceeds the vCPU limit of {STATE.settings.quota_processors}.")
 
 
 @after("ec2", "RunInstances")

@@ -9,6 +9,7 @@ import re
 from moto.core.responses import ActionResult
 
 from .core import STATE, guard, result_of
+from .organisation import require_tags
 
 # The actions whose `ClientToken` AWS remembers.
 WITH_TOKEN = {
@@ -66,6 +67,7 @@ def answered_before(call):
     _check_permission(call)
     if call.service != "ec2":
         return None
+    require_tags(call)
     if str(call.get("DryRun", "")).lower() == "true":
         call.refuse("DryRunOperation", "Request would have succeeded, but DryRun flag is set.", 412)
     _check_tag_specifications(call)

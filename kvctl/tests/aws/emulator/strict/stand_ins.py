@@ -25,8 +25,8 @@ PATHS = re.compile(
 )
 DATA_DEVICE = "/dev/sdf"
 SHIMS = Path(__file__).with_name("stand_in.sh")
-# What the agent hands over at most, in characters.
-MOST_OUTPUT, MOST_ERRORS = 24_000, 8_000
+# What the agent hands over at most, in characters. The documented limit for standard error does not hold.
+MOST_OUTPUT = 24_000
 # What user data does once a machine has its tools, its user and its disk.
 LOAD_SCRIPT = """if [ -n "${SCRIPT_SHA256:-}" ]; then
     fetch_artifact "$SCRIPT_SHA256" machine.sh
@@ -151,7 +151,7 @@ def agents_live(call):
     named = call.get("InstanceIds", [])
     if len(named) > 50:
         call.refuse("ValidationException", "Member must have length less than or equal to 50")
-    if any(identifier not in STATE.machines for identifier in named):
+    if any(identifier not in [*STATE.machines, *STATE.settings.silent_agents] for identifier in named):
         call.refuse("InvalidInstanceId", f"Instances [{named}] not in a valid state for account")
 
 
@@ -164,9 +164,17 @@ def executed(call, result):
     named = call.get("InstanceIds", [])
     command.invocations = [one for one in command.invocations if one["InstanceId"] in named]
     for invocation in command.invocations:
+        if invocation["InstanceId"] in STATE.settings.silent_agents:
+            _leave_pending(invocation, call.get("TimeoutSeconds", 3600) + limit)
+            continue
         invocation.update(Status="InProgress", StatusDetails="InProgress", ResponseCode=-1)
         machine = STATE.machines[invocation["InstanceId"]]
         threading.Thread(target=_execute, args=(machine, text, limit, invocation), daemon=True).start()
+
+
+def _leave_pending(invocation, seconds):
+    invocation.update(Status="Pending", StatusDetails="Pending", ResponseCode=-1)
+    STATE.later(seconds, lambda: invocation.update(Status="TimedOut", StatusDetails="DeliveryTimedOut"))
 
 
 def _execute(machine, text, limit, invocation):
@@ -184,7 +192,7 @@ def _execute(machine, text, limit, invocation):
             "StatusDetails": word,
             "ResponseCode": done.returncode,
             "StandardOutputContent": done.stdout.decode(errors="replace")[:MOST_OUTPUT],
-            "StandardErrorContent": errors[:MOST_ERRORS],
+            "StandardErrorContent": errors,
         }
     with STATE.lock:
         invocation.update(end)
