@@ -18,6 +18,10 @@ pub(super) struct LeaseTracker {
     requested_at: Option<Duration>,
     /// The time of the first consecutive refusal, and the latest reason.
     refused: Option<(Duration, LeaseRefused)>,
+    /// Whether the roll has made no decision since the last response.
+    is_response_new: bool,
+    /// The number of consecutive grants that had expired before the roll could use them.
+    late_grants: u32,
 }
 
 impl LeaseTracker {
@@ -31,12 +35,34 @@ impl LeaseTracker {
         self.fresh && self.is_held(now, ttl)
     }
 
-    /// Whether the lease is due for renewal.
+    /// Whether the lease is due for renewal. It never is twice in a row, because a slow request and the
+    /// observation after it would otherwise keep the roll from doing anything else.
     pub(super) fn is_due(&self, now: Duration, ttl: Duration) -> bool {
         let renewal_age = ttl / 3;
         let retry_interval = ttl / 10;
-        self.granted_at.is_some_and(|at| now >= at + renewal_age)
+        !self.is_response_new
+            && self.granted_at.is_some_and(|at| now >= at + renewal_age)
             && self.requested_at.is_none_or(|at| now >= at + retry_interval)
+    }
+
+    /// Whether the lease was granted just before the current observation, however long ago that is.
+    pub(super) fn was_just_granted(&self) -> bool {
+        self.is_response_new && self.refused.is_none()
+    }
+
+    /// Records that the roll has made a decision at `now`.
+    pub(super) fn record_decision(&mut self, now: Duration, ttl: Duration) {
+        if self.was_just_granted() {
+            self.late_grants = if self.is_held(now, ttl) { 0 } else { self.late_grants + 1 };
+        }
+        self.is_response_new = false;
+    }
+
+    /// Returns the reason if a new grant has expired already, as `attempts` grants did before it.
+    pub(super) fn too_slow(&self, now: Duration, ttl: Duration, attempts: u32) -> Option<String> {
+        let is_late_again = self.was_just_granted() && !self.is_held(now, ttl) && self.late_grants >= attempts;
+        is_late_again
+            .then(|| format!("the nodes respond so slowly that the lease of {} s keeps expiring", ttl.as_secs()))
     }
 
     /// Whether the lease was ever requested.
@@ -52,6 +78,7 @@ impl LeaseTracker {
     /// Records the result of a request made at `requested_at`.
     pub(super) fn record_response(&mut self, requested_at: Duration, response: Result<(), LeaseRefused>) {
         self.requested_at = Some(requested_at);
+        self.is_response_new = true;
         match response {
             Ok(()) => {
                 self.granted_at = Some(requested_at);

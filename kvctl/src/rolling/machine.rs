@@ -178,16 +178,22 @@ impl RollMachine {
         if now < self.paused_until {
             return RollDecision::Wait(self.paused_until - now);
         }
-        if self.lease.is_due(now, self.limits.lease) {
-            return RollDecision::Lease;
-        }
 
-        // A step may finish without a decision. The next step then runs on the same observation.
-        loop {
-            if let Some(decision) = self.advance(now, observation) {
-                return decision;
+        // The step runs even if a renewal is due, so that it sees its timeout and an interruption. It may finish without
+        // a decision. The next step then runs on the same observation.
+        let decision = loop {
+            match self.advance(now, observation) {
+                Some(RollDecision::Wait(_)) if self.is_renewal_due(now) => break RollDecision::Lease,
+                Some(decision) => break decision,
+                None => {}
             }
-        }
+        };
+        self.lease.record_decision(now, self.limits.lease);
+        decision
+    }
+
+    fn is_renewal_due(&self, now: Duration) -> bool {
+        self.lease.is_due(now, self.limits.lease)
     }
 
     /// Records the result of a lease request made at `requested_at`.
@@ -273,6 +279,7 @@ impl RollMachine {
                 None
             }
             RollStep::Gate(gate) => self.await_gate(gate, now, observation),
+            RollStep::Undrain | RollStep::Probe if self.is_renewal_due(now) => Some(RollDecision::Lease),
             RollStep::Undrain => Some(self.undrain()),
             RollStep::Probe => {
                 Some(RollDecision::Act(vec![RollAction::Probe { through: self.one_of_each_zone(observation) }]))

@@ -69,7 +69,11 @@ impl RollMachine {
         if self.journal.batch.is_none() || self.limits.is_disabled(SafetyRule::Undo) {
             return self.finish_run(outcome);
         }
-        if self.lease.is_held(now, self.limits.lease) {
+        if self.is_renewal_due(now) {
+            return RollDecision::Lease;
+        }
+        // Even a late grant shows that no other operator has taken over, and a healthy node must not stay drained.
+        if self.lease.is_held(now, self.limits.lease) || self.lease.was_just_granted() {
             return self.undrain();
         }
         if outcome != RollOutcome::Abandoned {

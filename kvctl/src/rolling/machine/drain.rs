@@ -138,12 +138,17 @@ impl RollMachine {
     }
 
     /// Returns `None` if the lease is fresh, so that the caller may proceed. Otherwise requests the lease, or stops the
-    /// roll once it has been refused for too long.
+    /// roll once it has been refused for too long or keeps arriving too late.
     fn request_lease_unless_fresh(&mut self, now: Duration) -> Option<RollDecision> {
+        if self.is_renewal_due(now) {
+            return Some(RollDecision::Lease);
+        }
         if self.lease.is_fresh(now, self.limits.lease) || self.limits.is_disabled(SafetyRule::Lease) {
             return None;
         }
-        match self.lease.refused(now, self.step_started, self.limits.settle) {
+
+        let refused = self.lease.refused(now, self.step_started, self.limits.settle);
+        match refused.or_else(|| self.lease.too_slow(now, self.limits.lease, self.limits.attempts)) {
             None => Some(RollDecision::Lease),
             Some(why) => {
                 self.stop(now, RollOutcome::NoLease { why });

@@ -3,12 +3,14 @@
 //! Invariants: the roll costs no partition its quorum, never disrupts two zones at once, terminates, can be finished
 //! with `--resume`, and leaves no node drained. A failure prints its seed.
 
+mod durations;
 mod invariants;
 mod rules;
 mod world;
 
 use std::time::Duration;
 
+use durations::Durations;
 use world::{FaultRates, RollSimRng, SimRollCluster};
 
 use super::change::RollChange;
@@ -51,6 +53,7 @@ struct SimOperator {
     action_delay: u64,
     decided: Option<Vec<RollAction>>,
     decisions: u32,
+    durations: Durations,
 }
 
 /// The point within a turn at which the operator is killed.
@@ -93,6 +96,7 @@ impl SimOperator {
             action_delay: 0,
             decided: None,
             decisions: 0,
+            durations: Durations::default(),
         }
     }
 
@@ -113,6 +117,7 @@ impl SimOperator {
 
         self.decisions += 1;
         let observation = world.observe();
+        world.now += self.durations.observation.draw(&mut world.rng);
         let decision = self.machine.next(self.since(world.now), &observation);
         if kill == Some(KillPoint::BeforeWriting) {
             return OperatorTurn::Killed;
@@ -131,7 +136,7 @@ impl SimOperator {
                 let ttl = u64::try_from(self.machine.lease_time().as_millis()).expect("short");
                 let response = world.lease(&self.lease, ttl);
                 self.machine.leased(self.since(world.now), response);
-                self.next_turn_at = world.now + 10;
+                self.next_turn_at = world.now + 10 + self.durations.lease.draw(&mut world.rng);
             }
             RollDecision::Act(actions) if self.action_delay == 0 => self.act(world, &actions),
             RollDecision::Act(actions) => {
@@ -145,7 +150,7 @@ impl SimOperator {
     fn act(&mut self, world: &mut SimRollCluster, actions: &[RollAction]) {
         let (took, results) = world.perform(actions);
         self.results = Some(results);
-        self.next_turn_at = world.now + took;
+        self.next_turn_at = world.now + took + self.durations.action.draw(&mut world.rng);
     }
 
     /// Runs until the roll finishes, or until the kill at the given turn.
