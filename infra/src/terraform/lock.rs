@@ -10,6 +10,8 @@ use super::events::Diagnostic;
 pub const MAX_LOCK_BYTES: u64 = 16 * 1024;
 /// The summary of Terraform's diagnostic when it cannot acquire the lock.
 const LOCK_ERROR_SUMMARY: &str = "Error acquiring the state lock";
+/// Terraform has the same summary if it cannot even ask for the lock. These fragments of the detail show that.
+const EXPIRED_CREDENTIALS: [&str; 2] = ["ExpiredToken", "failed to refresh cached credentials"];
 
 /// The details of a held lock. Fields that Terraform did not report are empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +45,8 @@ impl LockInfo {
     /// Parses Terraform's failure to acquire a lock. Returns `None` for any other diagnostic.
     #[must_use]
     pub fn of_diagnostic(diagnostic: &Diagnostic) -> Option<Self> {
-        if !diagnostic.summary.starts_with(LOCK_ERROR_SUMMARY) {
+        let has_expired_credentials = EXPIRED_CREDENTIALS.iter().any(|text| diagnostic.detail.contains(text));
+        if !diagnostic.summary.starts_with(LOCK_ERROR_SUMMARY) || has_expired_credentials {
             return None;
         }
         let mut info = Self::default();
@@ -125,6 +128,7 @@ mod tests {
             assert_eq!(LockInfo::parse(bytes), None, "{}", String::from_utf8_lossy(bytes));
         }
         assert_eq!(LockInfo::of_diagnostic(&diagnostic("Error refreshing state", "ID: 1")), None);
+        assert_eq!(LockInfo::of_diagnostic(&diagnostic(LOCK_ERROR_SUMMARY, "api error ExpiredToken")), None);
         let bare = LockInfo::of_diagnostic(&diagnostic(LOCK_ERROR_SUMMARY, "AccessDenied")).expect("about a lock");
         assert_eq!(bare, LockInfo::default());
         assert_eq!(bare.holder(), "somebody (something, since an unknown time, Terraform of unknown version)");

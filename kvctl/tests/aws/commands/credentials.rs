@@ -3,19 +3,21 @@
 //! `terraform::policy` checks that Terraform uses the same profile.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use kvnode_runtime::clock;
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::references::write_spec;
 use crate::harness::{AwsTestBed, KvctlRun, OPERATOR_ACCESS_KEY};
 
 const PLAN: &str = "cluster plan -f cluster.yaml";
+const LOGIN_SESSION: &str = "arn:aws:iam::123456789012:user/ann";
 /// The AWS profile `prod`, with its own access keys.
 pub(crate) const PROD: &str = "[profile prod]\naws_access_key_id = prod-key\naws_secret_access_key = secret\n";
 
@@ -81,23 +83,81 @@ fn backups_in_s3_use_the_profile_of_the_cluster() {
     run("backup --list s3://vault/kv/");
 }
 
-#[test]
-fn a_profile_from_aws_login_works() {
-    let Some(bed) = AwsTestBed::start() else { return };
-    let session = "arn:aws:iam::123456789012:user/ann";
+/// Writes what `aws login` leaves behind, and returns the path of its cache file.
+fn write_login_session(bed: &AwsTestBed, expires_at: &str) -> PathBuf {
+    // A P-256 key whose bytes are all 1.
+    let label = "EC PRIVATE KEY";
+    let body = "MDECAQEEIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBoAoGCCqGSM49\nAwEH";
     let token = json!({
         "accessToken": {
             "accessKeyId": "login-key", "secretAccessKey": "secret", "sessionToken": "token",
-            "accountId": "123456789012", "expiresAt": "2999-01-01T00:00:00Z",
+            "accountId": "123456789012", "expiresAt": expires_at,
         },
-        "tokenType": "aws_sigv4", "refreshToken": "unused", "clientId": "unused", "dpopKey": "unused",
+        "tokenType": "aws_sigv4", "refreshToken": "first", "clientId": "unused", "signInRegion": "eu-north-1",
+        "dpopKey": format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n"),
     });
-    let name = hex::encode(Sha256::digest(session));
+
+    let path = bed.file(&format!(".aws/login/cache/{}.json", hex::encode(Sha256::digest(LOGIN_SESSION))));
     std::fs::create_dir_all(bed.file(".aws/login/cache")).expect("a directory");
-    std::fs::write(bed.file(&format!(".aws/login/cache/{name}.json")), token.to_string()).expect("written");
-    write_spec(&bed, "profile: console\n");
-    run_with_aws_config(&bed, bed.command(PLAN), &format!("[profile console]\nlogin_session = {session}\n")).exits(10);
+    std::fs::write(&path, token.to_string()).expect("written");
+    write_spec(bed, "profile: console\n");
+    path
+}
+
+fn login_config() -> String {
+    format!("[profile console]\nlogin_session = {LOGIN_SESSION}\n")
+}
+
+#[test]
+fn a_profile_from_aws_login_works() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_login_session(&bed, "2999-01-01T00:00:00Z");
+    run_with_aws_config(&bed, bed.command(PLAN), &login_config()).exits(10);
     assert_eq!(signing_access_keys(&bed), ["login-key"]);
+}
+
+/// Serves as the sign-in service: it fails once, and then renews the session.
+fn renew_at_second_attempt(listener: &TcpListener) {
+    let keys = json!({ "accessKeyId": "renewed-key", "secretAccessKey": "secret", "sessionToken": "token" });
+    let renewed = json!({ "accessToken": keys, "tokenType": "aws_sigv4", "expiresIn": 900, "refreshToken": "second" });
+    for (status, body) in [(503, "{}".to_owned()), (200, renewed.to_string())] {
+        let (mut stream, _) = listener.accept().expect("a connection");
+        BufReader::new(&stream).read_until(b'}', &mut Vec::new()).expect("a request");
+        write!(stream, "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+            .expect("sent");
+    }
+}
+
+#[test]
+fn renewal_of_a_login_is_retried_and_keeps_its_region() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let cache_file = write_login_session(&bed, "2020-01-01T00:00:00Z");
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+    let mut command = bed.command(PLAN);
+    command.env("AWS_ENDPOINT_URL_SIGNIN", format!("http://{}", listener.local_addr().expect("bound")));
+    std::thread::spawn(move || renew_at_second_attempt(&listener));
+
+    run_with_aws_config(&bed, command, &login_config()).exits(10);
+
+    assert_eq!(signing_access_keys(&bed), ["renewed-key"]);
+    let saved: Value = serde_json::from_slice(&std::fs::read(cache_file).expect("the file")).expect("a document");
+    assert_eq!([&saved["refreshToken"], &saved["signInRegion"]], ["second", "eu-north-1"]);
+}
+
+#[test]
+fn credential_process_may_take_longer_than_a_call() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let keys = json!({ "Version": 1, "AccessKeyId": "process-key", "SecretAccessKey": "secret" });
+    let script =
+        format!("#!/bin/sh\n[ -e answered ] || {{ echo asked >>prompts; sleep 4; : >answered; }}\necho '{keys}'\n");
+    testkit::executable::write(&bed.file("ask"), &script);
+    write_spec(&bed, "profile: slow\n");
+    let mut command = bed.command(PLAN);
+    command.env("KVCTL_AWS_CALL_TIMEOUT", "3s").env("PATH", "/usr/bin:/bin");
+
+    run_with_aws_config(&bed, command, "[profile slow]\ncredential_process = ./ask\n").exits(10);
+
+    assert_eq!(std::fs::read_to_string(bed.file("prompts")).expect("it has run"), "asked\n");
 }
 
 #[test]

@@ -36,22 +36,30 @@ impl AwsClients {
     where
         E: ProvideErrorMetadata + std::error::Error + 'static,
     {
+        // The call's timeout starts when it is first polled, so it does not cover this wait.
+        self.credentials.current().await.map_err(|why| self.credentials_failure(action, why))?;
+
         call.await.map_err(|error| {
-            let mut failure = from_sdk_error(action, effect, &error);
-            // The SDK ignores `mfa_serial`, so its own message does not name this likely cause.
-            if failure.code == "credentials"
-                && let Some(profile) = &self.mfa_profile
-            {
-                failure.message = format!(
-                    "profile {profile} has mfa_serial, but kvctl cannot ask for an MFA code: {}",
-                    failure.message
-                );
-            }
+            let failure = from_sdk_error(action, effect, &error);
             if failure.class == FailureClass::Throttled {
                 self.on_throttled();
             }
             failure
         })
+    }
+
+    fn credentials_failure(&self, action: &str, why: String) -> CloudFailure {
+        // The SDK ignores `mfa_serial`, so its own message does not name this likely cause.
+        let message = match &self.mfa_profile {
+            Some(profile) => format!("profile {profile} has mfa_serial, but kvctl cannot ask for an MFA code: {why}"),
+            None => why,
+        };
+        CloudFailure {
+            action: action.to_owned(),
+            code: "credentials".to_owned(),
+            message,
+            class: FailureClass::Credentials,
+        }
     }
 
     /// Runs a read, retrying throttled and transient failures for up to [`MAX_ATTEMPTS`] attempts.

@@ -2,7 +2,7 @@
 //! environment and the shared files, each overridable.
 //!
 //! The SDK's retries are disabled: blindly repeating a create call could duplicate a resource, so the engine decides.
-//! Credentials stay inside the SDK.
+//! Only the requests for credentials are retried by the SDK.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use aws_config::ecs::EcsCredentialsProvider;
 use aws_config::imds::credentials::ImdsCredentialsProvider;
 use aws_config::meta::credentials::CredentialsProviderChain;
-use aws_config::profile::ProfileFileCredentialsProvider;
+use aws_config::profile::{Profile, ProfileFileCredentialsProvider};
 use aws_config::provider_config::ProviderConfig;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_smithy_runtime_api::client::http::SharedHttpClient;
@@ -19,8 +19,13 @@ use aws_smithy_types::retry::RetryConfig;
 use aws_smithy_types::timeout::TimeoutConfig;
 
 use super::connector::{self, CallLog};
+use super::credentials::CredentialCache;
+use super::login::LoginSession;
 use super::rate_limit::{CallRateLimiter, DEFAULT_RATE};
 use crate::provider::CloudFailure;
+
+/// Attempts at a request for credentials. The delays between them total at most 15 seconds.
+const CREDENTIAL_ATTEMPTS: u32 = 5;
 
 /// Connection settings for AWS. Unset ones come from the environment and the shared config files.
 #[derive(Debug, Clone)]
@@ -92,6 +97,7 @@ pub struct AwsClients {
     region: String,
     /// The profile in use, or one of its sources, if it asks for an MFA code.
     pub(super) mfa_profile: Option<String>,
+    pub(super) credentials: CredentialCache,
     log: CallLog,
     rate_limiter: Arc<CallRateLimiter>,
 }
@@ -112,7 +118,21 @@ impl AwsClients {
             options.loopback_only,
         )
         .map_err(|source| ConnectError::CaBundle { path: options.ca_bundle.clone().unwrap_or_default(), source })?;
-        let config = load_sdk_config(options, http).await;
+
+        let profiles = profile_chain(options.profile.clone()).await;
+        let login = profiles.iter().find_map(|profile| profile.get("login_session")).and_then(LoginSession::find);
+        let credentials_region = login.as_ref().map_or(&options.region, |login| &login.region);
+        let loaded = load_sdk_config(options, credentials_region, http).await;
+        let provider = loaded.credentials_provider().expect("invariant: the loader has a default chain");
+        let credentials = CredentialCache::new(provider, login);
+
+        // The credential providers keep the region and the retries with which they were loaded.
+        let config = loaded
+            .into_builder()
+            .region(Region::new(options.region.clone()))
+            .retry_config(RetryConfig::disabled())
+            .identity_cache(credentials.clone())
+            .build();
 
         // Path-style addressing is the only form that works with every endpoint.
         let s3_config = aws_sdk_s3::config::Builder::from(&config).force_path_style(true).build();
@@ -131,7 +151,8 @@ impl AwsClients {
             sns: aws_sdk_sns::Client::new(&config),
             sts: aws_sdk_sts::Client::new(&config),
             region: options.region.clone(),
-            mfa_profile: find_mfa_profile(options.profile.clone()).await,
+            mfa_profile: find_mfa_profile(&profiles),
+            credentials,
             log,
             rate_limiter,
         })
@@ -179,18 +200,19 @@ impl AwsClients {
 }
 
 /// Loads the SDK's configuration from the environment and the shared files, overridden by `options`.
-async fn load_sdk_config(options: &AwsOptions, http: SharedHttpClient) -> SdkConfig {
+async fn load_sdk_config(options: &AwsOptions, region: &str, http: SharedHttpClient) -> SdkConfig {
     let timeouts = TimeoutConfig::builder()
         .connect_timeout(Duration::from_secs(5))
         .operation_attempt_timeout(options.call_timeout)
         .operation_timeout(options.call_timeout)
         .build();
 
-    let region = Region::new(options.region.clone());
+    let retries = RetryConfig::standard().with_max_attempts(CREDENTIAL_ATTEMPTS);
+    let region = Region::new(region.to_owned());
     let mut loader = aws_config::defaults(BehaviorVersion::latest())
         .http_client(http.clone())
         .region(region.clone())
-        .retry_config(RetryConfig::disabled())
+        .retry_config(retries.clone())
         .timeout_config(timeouts.clone());
     if let Some(profile) = &options.profile {
         // The profile's credential chain is built outside the loader, so it needs the same settings again.
@@ -198,6 +220,7 @@ async fn load_sdk_config(options: &AwsOptions, http: SharedHttpClient) -> SdkCon
             .with_region(Some(region))
             .with_behavior_version(Some(BehaviorVersion::latest()))
             .with_http_client(http)
+            .with_retry_config(retries)
             .with_timeout_config(timeouts);
         let credentials = profile_credentials(profile, &provider_config).await;
         loader = loader.profile_name(profile).credentials_provider(credentials);
@@ -238,21 +261,27 @@ async fn profile_exists(name: &str) -> bool {
     profiles.is_ok_and(|profiles| profiles.get_profile(name).is_some())
 }
 
-/// Returns the name of the first profile whose role needs an MFA code, starting at `selected` and following each
-/// `source_profile`. The SDK ignores `mfa_serial`, so STS denies such a role.
+/// Returns the name of the first profile whose role needs an MFA code. The SDK ignores `mfa_serial`, so STS denies such
+/// a role.
+fn find_mfa_profile(profiles: &[Profile]) -> Option<String> {
+    let needs_code = |profile: &&Profile| profile.get("role_arn").is_some() && profile.get("mfa_serial").is_some();
+    profiles.iter().find(needs_code).map(|profile| profile.name().to_owned())
+}
+
+/// Returns the `selected` profile, followed by each `source_profile`.
 #[expect(clippy::default_trait_access, reason = "aws-config does not export these types")]
-async fn find_mfa_profile(selected: Option<String>) -> Option<String> {
+async fn profile_chain(selected: Option<String>) -> Vec<Profile> {
     let file_system = Default::default();
     let environment = Default::default();
     let profile_files = Default::default();
     let loaded = aws_config::profile::load(&file_system, &environment, &profile_files, selected.map(Into::into)).await;
-    // The result only improves an error message, so a failure to load the profiles is ignored.
-    let profiles = loaded.ok()?;
+    // The SDK reports unreadable profiles if it needs them.
+    let Ok(profiles) = loaded else { return Vec::new() };
     let first = profiles.get_profile(profiles.selected_profile());
 
     // Profiles may refer to each other in a cycle, so the walk visits no more than there are.
     std::iter::successors(first, |profile| profiles.get_profile(profile.get("source_profile")?))
         .take(profiles.profiles().count())
-        .find(|profile| profile.get("role_arn").is_some() && profile.get("mfa_serial").is_some())
-        .map(|profile| profile.name().to_owned())
+        .cloned()
+        .collect()
 }

@@ -84,7 +84,7 @@ fn classify_without_code(status: u16, effect: CallEffect) -> FailureClass {
 }
 
 /// Joins the error's causes into one line, or formats the error itself if it has none.
-fn format_causes(error: &(dyn std::error::Error + 'static)) -> String {
+pub(super) fn format_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut parts: Vec<String> = Vec::new();
     let mut next = error.source();
     while let Some(cause) = next {
@@ -128,6 +128,8 @@ fn classify_by_message(code: &str, message: &str) -> Option<FailureClass> {
     match code {
         // EC2 reports a permission error for an address whose NAT gateway is still being deleted.
         "AuthFailure" if message.contains("permission to access the specified resource") => Some(FailureClass::InUse),
+        // A volume cannot be attached while it grows.
+        "OperationNotPermitted" if message.contains("modification state") => Some(FailureClass::InUse),
         // A new instance profile takes 10 to 60 seconds to propagate to EC2.
         "InvalidParameterValue" if message.contains("Invalid IAM Instance Profile") => Some(FailureClass::NotYet),
         // The profile has propagated, but its role has not.
@@ -203,6 +205,7 @@ const CODES_BY_CLASS: [(FailureClass, &[&str]); 10] = [
             "BucketNotEmpty",
             "InvalidGroup.InUse",
             "IncorrectState",
+            "IncorrectModificationState",
             "IncorrectInstanceState",
             "InvalidStateTransition",
             "OperationInProgress",

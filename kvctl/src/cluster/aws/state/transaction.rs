@@ -147,13 +147,27 @@ async fn renew_until_lost(session: &Session, shared: &Mutex<RemoteState>) -> Com
             let renewal = remote.renew_lock().await;
             // A failed renewal is retried until the lock has expired.
             let has_expired = remote.record.lock.as_ref().is_none_or(|lock| lock.expires_at <= clock::wall_seconds());
-            if renewal.is_err() && has_expired {
+            if let Err(cause) = renewal
+                && has_expired
+                && remote.status == LockStatus::Held
+            {
                 remote.status = LockStatus::Lost;
+                return expired_lock_error(remote.conflict_error(), cause);
             }
         }
         if remote.status == LockStatus::Lost {
             return remote.conflict_error();
         }
+    }
+}
+
+/// Reports a lock that has expired because its renewals failed with `cause`. Expired credentials take the place of the
+/// `lost` lock, because the operator must renew them first.
+fn expired_lock_error(lost: CommandError, cause: CommandError) -> CommandError {
+    if cause.exit() == Exit::Credentials {
+        cause.hint("the cluster's lock could not be renewed, so the command has stopped")
+    } else {
+        lost.hint(format!("the last renewal failed: {}", cause.message()))
     }
 }
 
@@ -285,6 +299,22 @@ impl Transaction {
         StoredState {
             bucket: remote.has_bucket.then(|| remote.store.bucket.name.clone()),
             secrets: remote.record.key_names.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expired_lock_reports_why_it_was_not_renewed() {
+        for (exit, cause, headline) in
+            [(Exit::Credentials, "ExpiredToken", "ExpiredToken"), (Exit::Partial, "timeout", "lost")]
+        {
+            let error = expired_lock_error(CommandError::new(Exit::Partial, "lost"), CommandError::new(exit, cause));
+            assert_eq!((error.exit(), error.message()), (exit, headline));
+            assert!(error.render().contains(cause));
         }
     }
 }

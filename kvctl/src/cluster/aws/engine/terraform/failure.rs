@@ -18,7 +18,9 @@ const MAX_DETAIL_LINES: usize = 20;
 /// Maximum number of raw output lines shown if there is no diagnostic.
 const MAX_OUTPUT_LINES: usize = 15;
 /// Fragments of the AWS provider's credential and permission errors.
-const CREDENTIAL_ERRORS: [&str; 8] = [
+const CREDENTIAL_ERRORS: [&str; 10] = [
+    "failed to refresh cached credentials",
+    "RequestExpired",
     "No valid credential sources",
     "ExpiredToken",
     "InvalidClientTokenId",
@@ -188,6 +190,7 @@ mod tests {
             (failed("creating VPC", "api error AccessDenied: no", true), Exit::Credentials),
             (failed("ReleaseAddress, AuthFailure: access the specified resource", "", true), Exit::Partial),
             (failed("No valid credential sources found", "", false), Exit::Credentials),
+            (failed("reading VPC", "api error RequestExpired", true), Exit::Credentials),
             (failed("Invalid value for variable", "", false), Exit::Usage),
             (Error::Locked(Box::new(lock)), Exit::Refused),
             (Error::Stopped { command: "apply", late: true, changed: true }, Exit::TimedOut),
