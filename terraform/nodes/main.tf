@@ -6,11 +6,6 @@
 locals {
   nodes = { for node in var.nodes : node.name => node if !contains(var.unmanaged_nodes, node.name) }
   image = startswith(var.image, "/") ? one([for parameter in data.aws_ssm_parameter.image : parameter.insecure_value]) : var.image
-  # The root disk keeps the AMI's size. It is declared here so that it is encrypted even if the AMI is not.
-  root_gib = one([
-    for mapping in flatten([for image in data.aws_ami.image : tolist(image.block_device_mappings)]) :
-    tonumber(mapping.ebs["volume_size"]) if contains([for image in data.aws_ami.image : image.root_device_name], mapping.device_name)
-  ])
   # A map, so that resource addresses are the same with and without a load balancer.
   targets = var.load_balanced ? local.nodes : {}
 }
@@ -19,18 +14,6 @@ data "aws_ssm_parameter" "image" {
   for_each = toset(startswith(var.image, "/") && length(var.nodes) > 0 ? [var.image] : [])
 
   name = each.key
-}
-
-data "aws_ami" "image" {
-  for_each = toset(length(var.nodes) > 0 ? ["image"] : [])
-
-  # Amazon Linux images are deprecated after 90 days, and a filter then finds them only on request.
-  include_deprecated = true
-
-  filter {
-    name   = "image-id"
-    values = [local.image]
-  }
 }
 
 # Destroying a volume loses its data. prevent_destroy cannot depend on a variable, so it would forbid removing a zone or
@@ -58,7 +41,12 @@ resource "aws_ebs_volume" "data" {
     # rejects. Importing a volume of the SDK engine would cause such a change.
     # Another key would replace the volume with an empty one.
     # The format tag is set at creation only: putting it back would permit erasing a volume that holds data.
-    ignore_changes = [final_snapshot, kms_key_id, tags["kvstore:format"], tags_all["kvstore:format"]]
+    # Some accounts copy an instance's tags to its disks, and would put back a tag that Terraform removes.
+    ignore_changes = [
+      final_snapshot, kms_key_id,
+      tags["kvstore:format"], tags_all["kvstore:format"],
+      tags["kvstore:user-data"], tags_all["kvstore:user-data"],
+    ]
   }
 }
 
@@ -83,12 +71,11 @@ resource "aws_instance" "node" {
     http_put_response_hop_limit = 1
   }
 
-  # The root disk holds secrets. It has no role tag, with which it would be mistaken for a data volume.
+  # The root disk holds secrets, so it is encrypted even if the AMI is not. It has the AMI's size, and no role tag.
   root_block_device {
     encrypted   = true
     kms_key_id  = var.kms_key
     volume_type = "gp3"
-    volume_size = local.root_gib
     tags        = merge(var.tags, { Name = "${var.name}-node-${each.key}" })
   }
 
@@ -101,7 +88,13 @@ resource "aws_instance" "node" {
 
   lifecycle {
     # See the top of this file. The tag records the user data at launch, so its changes are ignored too.
-    ignore_changes = [ami, instance_type, root_block_device[0].volume_size, root_block_device[0].kms_key_id, user_data, tags["kvstore:user-data"], tags_all["kvstore:user-data"]]
+    # The root disk may have copies of the instance's tags, like the data volume.
+    ignore_changes = [
+      ami, instance_type, user_data,
+      tags["kvstore:user-data"], tags_all["kvstore:user-data"],
+      root_block_device[0].volume_size, root_block_device[0].kms_key_id,
+      root_block_device[0].tags["kvstore:role"], root_block_device[0].tags["kvstore:user-data"],
+    ]
   }
 
   # The boot script runs at launch, so everything that it uses must exist first.

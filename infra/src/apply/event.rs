@@ -97,12 +97,12 @@ pub enum ApplyEventKind {
         id: String,
         took_ms: u64,
     },
-    /// The step failed. No new step starts afterwards.
+    /// The step failed. The steps that depend on it do not start.
     Failed {
         #[serde(flatten)]
         reason: StepFailureReason,
     },
-    /// The run is stopping, so this waiting step is left to the next run.
+    /// The run is stopping or has failed, so this waiting step is left to the next run.
     Left {
         id: String,
     },

@@ -1,9 +1,10 @@
 //! The state machine that runs all steps of a plan, without a clock or a cloud.
 //!
 //! It returns the operations to run and when to call it again, and is fed their results. The same machine runs against
-//! a real cloud (`drive`) and in simulation. A step starts when all its dependencies are done. After a failure, an
-//! interruption or the deadline, no new step starts: creations in progress are finished, and steps that only wait are
-//! left to the next run.
+//! a real cloud (`drive`) and in simulation. A step starts when all its dependencies are done. A failed step holds
+//! up only the steps that depend on it, and the deletions if a resource is now missing. After an interruption, the
+//! deadline or the loss of the credentials, no new step starts: creations in progress are finished, and steps that only
+//! wait are left to the next run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -111,7 +112,7 @@ pub struct StepFailure {
 pub struct ApplyOutcome {
     /// Completed steps, in order of completion.
     pub done: Vec<StepId>,
-    /// Steps that failed; usually one, more if several were under way.
+    /// Steps that failed, in order.
     pub failed: Vec<StepFailure>,
     /// Steps that were still waiting when the run stopped. The next plan resumes them.
     pub left: Vec<StepId>,
@@ -157,6 +158,8 @@ pub struct ApplyMachine<'p> {
     ids: Arc<ResourceIds>,
     planned_deletions: BTreeSet<(Kind, String)>,
     stopping: bool,
+    /// Set once a planned resource cannot be created, because a deletion may remove what it was to replace.
+    holds_deletions: bool,
     outcome: ApplyOutcome,
     events: Vec<ApplyEvent>,
     summary_emitted: bool,
@@ -205,6 +208,7 @@ impl<'p> ApplyMachine<'p> {
             planned_deletions: planned_deletions.collect(),
             limits,
             stopping: false,
+            holds_deletions: false,
             outcome: ApplyOutcome {
                 done: Vec::new(),
                 failed: Vec::new(),
@@ -289,7 +293,9 @@ impl<'p> ApplyMachine<'p> {
         }
         self.record_id(step, &id);
         match next {
-            StepTransition::At(at) if self.stopping => self.defer_or_schedule(step, at, now),
+            StepTransition::At(at) if self.stopping || self.is_futile_wait(step) => {
+                self.defer_or_schedule(step, at, now);
+            }
             StepTransition::At(at) => {
                 self.timers.insert((at, step));
             }
@@ -347,7 +353,10 @@ impl<'p> ApplyMachine<'p> {
 
         let step = self.ready.pop_first()?;
         debug_assert!(
-            self.plan.steps[step].after.iter().all(|dependency| self.outcome.done.contains(dependency)),
+            self.plan.steps[step]
+                .after
+                .iter()
+                .all(|&dependency| self.outcome.done.contains(&dependency) || self.is_optional(dependency)),
             "step {step} starts before its dependencies are done"
         );
         debug_assert!(
@@ -382,17 +391,21 @@ impl<'p> ApplyMachine<'p> {
     /// Reports a step as done, and readies the steps that waited only for it. `id` is its resource's id in the cloud.
     fn complete_step(&mut self, step: StepId, now: Duration, id: String) {
         let Some(progress) = self.active.remove(&step) else { return };
-        if matches!(self.plan.steps[step].action, StepAction::Delete { .. }) {
+        if is_deletion(self.plan, step) {
             self.forget_deleted_resource(step, &id);
         }
 
         let took_ms = millis(now.saturating_sub(progress.started));
         self.emit(step, now, ApplyEventKind::Done { id, took_ms });
         self.outcome.done.push(step);
+        self.release_dependents(step);
+    }
 
+    fn release_dependents(&mut self, step: StepId) {
         for &dependent in &self.dependents[step] {
             self.unfinished_dependencies[dependent] -= 1;
-            if self.unfinished_dependencies[dependent] == 0 {
+            let is_held = self.holds_deletions && is_deletion(self.plan, dependent);
+            if self.unfinished_dependencies[dependent] == 0 && !is_held {
                 self.ready.insert(dependent);
             }
         }
@@ -418,8 +431,30 @@ impl<'p> ApplyMachine<'p> {
         let key = planned.key.clone();
         let name = planned.name.clone();
         self.emit(step, now, ApplyEventKind::Failed { reason: reason.clone() });
+        let fails_every_step = matches!(reason, StepFailureReason::Credentials { .. });
         self.outcome.failed.push(StepFailure { step, key, name, reason });
-        self.stop(now);
+
+        if fails_every_step {
+            self.stop(now);
+        } else if self.is_optional(step) {
+            self.release_dependents(step);
+        } else if prevents_creation(self.plan, step) {
+            self.holds_deletions = true;
+            self.ready.retain(|ready| !is_deletion(self.plan, *ready));
+        }
+    }
+
+    /// Whether a step's dependents run even if it fails. A volume that could not be grown still holds its node's data.
+    fn is_optional(&self, step: StepId) -> bool {
+        let planned = &self.plan.steps[step];
+        planned.kind() == Kind::Volume && matches!(planned.action, StepAction::Update { .. })
+    }
+
+    /// After a failure a target may never become healthy, and the wait for it would only delay the error.
+    fn is_futile_wait(&self, step: StepId) -> bool {
+        !self.outcome.failed.is_empty()
+            && self.plan.steps[step].kind() == Kind::TargetRegistration
+            && self.active.get(&step).is_some_and(StepProgress::awaits_readiness)
     }
 
     fn stop(&mut self, now: Duration) {
@@ -429,7 +464,7 @@ impl<'p> ApplyMachine<'p> {
         }
     }
 
-    /// Leaves a waiting step of a stopping run to the next run. If that could lose track of a resource, the step is
+    /// Leaves a waiting step to the next run. If that could lose track of a resource, the step is
     /// scheduled to continue at `at` instead.
     fn defer_or_schedule(&mut self, step: StepId, at: Duration, now: Duration) {
         if !self.active.get(&step).is_some_and(StepProgress::can_defer) {
@@ -456,7 +491,10 @@ impl<'p> ApplyMachine<'p> {
         let done = self.outcome.done.len();
         let failed = self.outcome.failed.len();
         let left = self.outcome.left.len();
-        debug_assert!(self.stopping || done == self.plan.steps.len(), "a run that was not stopped has dropped a step");
+        debug_assert!(
+            self.stopping || failed > 0 || done == self.plan.steps.len(),
+            "a run that was not stopped has dropped a step"
+        );
 
         let news = ApplyEventKind::Summary {
             done,
@@ -468,6 +506,22 @@ impl<'p> ApplyMachine<'p> {
         };
         self.events.push(ApplyEvent { at_ms: millis(now), subject: None, news });
     }
+}
+
+fn is_deletion(plan: &Plan, step: StepId) -> bool {
+    matches!(plan.steps[step].action, StepAction::Delete { .. })
+}
+
+/// Whether the `failed` step, or one that depends on it, creates a resource.
+fn prevents_creation(plan: &Plan, failed: StepId) -> bool {
+    // Steps depend only on earlier ones, so one pass finds the indirect dependents too.
+    let mut prevented = BTreeSet::from([failed]);
+    for (id, step) in plan.steps.iter().enumerate() {
+        if !step.after.is_disjoint(&prevented) {
+            prevented.insert(id);
+        }
+    }
+    prevented.iter().any(|id| matches!(plan.steps[*id].action, StepAction::Create { .. }))
 }
 
 /// Returns, for each step, the steps that wait for it.

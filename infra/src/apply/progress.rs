@@ -142,6 +142,10 @@ impl StepProgress {
         }
     }
 
+    pub(super) const fn awaits_readiness(&self) -> bool {
+        matches!(self.phase, StepPhase::AwaitingReady)
+    }
+
     /// Returns the operation for the current phase.
     pub(super) fn operation(&self, step: &PlanStep, nonce: &str, ids: &ResourceIds) -> CloudOperation {
         let id = self.id().to_owned();

@@ -122,6 +122,17 @@ impl StepFailureReason {
                 )
             }
             Self::Capacity { .. } => format!("run {command} again later, or choose another instance type or zone"),
+            Self::Invalid { failure } if failure.message.contains("deletion protection") => {
+                format!("turn off the load balancer's attribute deletion_protection.enabled, then run {command} again")
+            }
+            Self::Invalid { failure } if failure.message.contains("disableApiTermination") => {
+                format!("turn off the instance's termination protection, then run {command} again")
+            }
+            Self::Invalid { failure } if failure.message.contains("instance type is not eligible for Free Tier") => {
+                format!(
+                    "set `instance_type: t3.small` in cluster.yaml, or leave AWS's free plan; then run {command} again"
+                )
+            }
             Self::Invalid { .. } => {
                 "correct cluster.yaml as the error describes; if the error is not about a setting, report a bug".into()
             }

@@ -53,6 +53,7 @@ fn add_node(list: &mut ResourceList<'_>, zone: &AwsZone, node: &AwsNode, shared_
         volume_type: "gp3".to_owned(),
         encrypted: true,
         kms_key: network.draft().kms_key.clone(),
+        recorded_id: None,
     });
     let volume = list.add(name, network.name(&format!("vol-{name}")), spec, Vec::new());
 

@@ -66,6 +66,7 @@ impl Plan {
         blockers.extend(other_manager_blockers(&owned, manager));
         blockers.extend(conflicts.iter().cloned());
         blockers.extend(immutable_setting_blockers(desired, &owned, &matching));
+        blockers.extend(ambiguous_volume_blockers(desired, &owned, &matching));
 
         // The ids of the resources that stay are collected last, because `order_steps` can turn an update into a
         // replacement.
@@ -312,10 +313,24 @@ fn name_conflicts(
     blockers
 }
 
+fn ambiguous_volume_blockers(
+    desired: &[DesiredResource],
+    owned: &OwnedResources<'_>,
+    matching: &Matching,
+) -> Vec<Blocker> {
+    let blockers = matching.ambiguous.iter().map(|(volume, candidates)| Blocker::AmbiguousVolume {
+        node: desired[*volume].key.role.clone(),
+        ids: candidates.iter().map(|candidate| owned.found[*candidate].id.clone()).collect(),
+    });
+    blockers.collect()
+}
+
 const fn conflicting_resource_key(blocker: &Blocker) -> Option<&ResourceKey> {
     match blocker {
         Blocker::Foreign { key, .. } => Some(key),
-        Blocker::Unseen(_) | Blocker::OtherManager { .. } | Blocker::Fixed { .. } => None,
+        Blocker::Unseen(_) | Blocker::OtherManager { .. } | Blocker::Fixed { .. } | Blocker::AmbiguousVolume { .. } => {
+            None
+        }
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) enum PlannedAction {
     Await(String),
     /// No change is needed.
     Same,
-    /// A blocker prevents the resource's creation.
+    /// A blocker prevents the resource's creation or use.
     Blocked,
 }
 
@@ -68,6 +68,7 @@ impl<'a> PlanDecisions<'a> {
 
         for (index, resource) in desired.iter().enumerate() {
             let action = match matching.kept[index] {
+                Some(found) if matching.is_ambiguous(found) => PlannedAction::Blocked,
                 Some(found) => decisions.decide_existing(index, found),
                 None if blocked(resource) => PlannedAction::Blocked,
                 None => decisions.decide_missing(index),
@@ -174,6 +175,7 @@ impl<'a> PlanDecisions<'a> {
             let found = self.owned.found[index];
             let why = match self.matching.statuses[index] {
                 MatchStatus::Kept(_) | MatchStatus::Deleting => continue,
+                MatchStatus::Duplicate(_) if self.matching.is_ambiguous(index) => continue,
                 MatchStatus::Duplicate(kept) => {
                     let users = self.owned.dependents(kept);
                     let kept_id = &self.owned.found[kept].id;

@@ -1,12 +1,13 @@
 //! Matches observed resources to desired ones.
 //!
 //! Parents are matched first, because the key of a resource identified by content depends on which parent is kept.
-//! Among duplicates, the one in use is kept. Fields are compared only to make that choice.
+//! Among duplicates, the one in use is kept. Fields are compared only to make that choice, and never for volumes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use super::compare::{can_update_in_place, differences};
+use super::data_volume;
 use super::owned::{ObservedIndex, OwnedResources};
 use crate::observed::ResourceStatus;
 use crate::resource::{DesiredResource, IdentifiedBy, Kind, Reference, ResourceKey, Spec};
@@ -35,6 +36,8 @@ pub(super) struct Matching {
     pub(super) kept: Vec<Option<ObservedIndex>>,
     /// Desired resources with an observed counterpart that is being deleted.
     pub(super) deleting: BTreeMap<DesiredIndex, ObservedIndex>,
+    /// Desired volumes with several candidates, any of which may hold the data. Their entry in `kept` is arbitrary.
+    pub(super) ambiguous: BTreeMap<DesiredIndex, Vec<ObservedIndex>>,
 }
 
 impl Matching {
@@ -49,6 +52,7 @@ impl Matching {
             statuses: vec![MatchStatus::Extra; owned.found.len()],
             kept: vec![None; desired.len()],
             deleting: BTreeMap::new(),
+            ambiguous: BTreeMap::new(),
         };
 
         // `found` is sorted by kind, so each kind is one range of it.
@@ -86,14 +90,23 @@ impl Matching {
             }
         }
 
-        // A match by name counts only if no resource has the desired role tag.
+        // A match by name counts only if no resource has the desired role tag. A volume always counts, because the one
+        // with the right tag may be a copy.
         for (desired_index, same_name) in candidates_by_name(owned, lookup, &unmatched) {
-            candidates.entry(desired_index).or_insert(same_name);
+            let group = candidates.entry(desired_index).or_default();
+            if group.is_empty() || desired[desired_index].key.kind == Kind::Volume {
+                group.extend(same_name);
+            }
         }
 
         for (desired_index, group) in candidates {
             self.keep_one(desired, desired_index, owned, &group);
         }
+    }
+
+    /// Whether an observed volume is one of several that may hold a node's data.
+    pub(super) fn is_ambiguous(&self, index: ObservedIndex) -> bool {
+        self.ambiguous.values().any(|candidates| candidates.contains(&index))
     }
 
     fn is_being_deleted(&self, owned: &OwnedResources<'_>, index: ObservedIndex) -> bool {
@@ -153,9 +166,17 @@ impl Matching {
         owned: &OwnedResources<'_>,
         candidates: &[ObservedIndex],
     ) {
-        let best = match candidates {
-            [only] => Some(*only),
-            several => {
+        let resource = &desired[desired_index];
+        let best = match (candidates, &resource.spec) {
+            ([only], _) => Some(*only),
+            (several, Spec::Volume(volume)) => {
+                let identified = data_volume::identify(&resource.key.role, volume, owned, several);
+                if identified.is_none() {
+                    self.ambiguous.insert(desired_index, several.to_vec());
+                }
+                identified.or(several.first().copied())
+            }
+            (several, _) => {
                 several.iter().copied().max_by_key(|index| self.rank_duplicate(desired, desired_index, owned, *index))
             }
         };

@@ -7,12 +7,14 @@
 mod build;
 mod compare;
 mod comparison;
+mod data_volume;
 mod decide;
 mod differences;
 mod matching;
 mod order;
 mod outage;
 mod owned;
+mod policy_removal;
 mod public_access;
 mod render;
 mod repair;
@@ -47,7 +49,7 @@ pub use transition::is_machine_of;
 pub use transition::{NodeTransition, TransitionState};
 
 use crate::observed::{ObservedResource, UnreadableKinds};
-use crate::resource::{DesiredResource, Kind, OnChange, ResourceKey};
+use crate::resource::{DesiredResource, Kind, OnChange, ROLE_TAG, ResourceKey};
 
 /// The format version of saved plans. Other versions are refused.
 pub const FORMAT: u32 = 1;
@@ -157,6 +159,13 @@ pub enum Blocker {
         #[serde(rename = "wanted")]
         desired: String,
     },
+    /// Several volumes have a node's tags, and none is attached to the node or recorded as its volume.
+    #[error(
+        "the data of node {node} may be on any of {}; find the right volume, and remove the tag {ROLE_TAG} from the \
+         others (a restored copy has a SnapshotId and a later CreateTime)",
+        ids.join(", ")
+    )]
+    AmbiguousVolume { node: String, ids: Vec<String> },
 }
 
 fn format_kinds(kinds: &[Kind]) -> String {

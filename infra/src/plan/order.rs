@@ -161,6 +161,11 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         let Some(deletion) = self.deleting_step(index) else { return };
         let owned = self.decisions.owned;
         let kind = owned.found[index].kind();
+        let is_removal = self.decisions.desired.is_empty();
+        if is_removal && kind == Kind::NatGateway {
+            return self.wait_for_instances(deletion);
+        }
+
         let is_replaced = self.desired_match(index).is_some_and(|desired| self.will_be_created(desired));
         let is_recreated_after_deletion = is_replaced && !creates_before_delete(kind);
 
@@ -176,6 +181,16 @@ impl<'d, 'a> StepGraph<'d, 'a> {
                 // Any other route is updated first, unless that would form a cycle.
                 Kind::Route => self.add_soft_dependency(Some(deletion), Some(update)),
                 _ => self.add_dependency(Some(deletion), Some(update)),
+            }
+        }
+    }
+
+    /// Orders a NAT gateway's deletion after the instances that send through it. It does not wait for its routes, which
+    /// stay as long as a foreign resource holds their subnet, while the gateway is billed by the hour.
+    fn wait_for_instances(&mut self, deletion: StepIndex) {
+        for (index, found) in self.decisions.owned.found.iter().enumerate() {
+            if found.kind() == Kind::Instance {
+                self.add_dependency(Some(deletion), self.deleting_step(index));
             }
         }
     }

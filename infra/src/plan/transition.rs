@@ -192,13 +192,14 @@ impl Plan {
     /// Plans one stage: applies all of `desired`, except that only the `replaced` nodes get their new type and image.
     ///
     /// Load balancer targets and alarms are only deleted here, and are written after the last stage: a target is
-    /// healthy only once its node is in the ring, and an alarm's actions depend on the final instance type.
+    /// healthy only once its node is in the ring, and an alarm's actions depend on the final instance type. The removal of
+    /// policies also waits until then.
     #[must_use]
     pub fn stage(desired: &[DesiredResource], observed: &ObservedCluster, replaced: &[NodeName]) -> Self {
         let desired = with_current_instance_types(desired, observed, replaced);
         Self::replacing(&desired, observed, replaced).filtered(|step| match step.kind() {
             Kind::TargetRegistration | Kind::Alarm => matches!(step.action, StepAction::Delete { .. }),
-            _ => true,
+            _ => !step.only_removes_policies(),
         })
     }
 

@@ -23,11 +23,15 @@ pub struct Volume {
     /// ARN of the KMS key; `None` if any key is acceptable or the key is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kms_key: Option<String>,
+    /// For a desired volume, the id of the one that its node last used. It tells the original from its copies.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub recorded_id: Option<String>,
 }
 
 impl SpecModel for Volume {
     fn fields(&self) -> Vec<SpecField> {
-        let Self { zone, gib, volume_type, encrypted, kms_key } = self;
+        let Self { zone, gib, volume_type, encrypted, kms_key, recorded_id: _ } = self;
         vec![
             // Replacing a volume would lose data, so differences in immutable fields are only reported.
             report_only_field("zone", zone),
@@ -124,6 +128,13 @@ pub struct VolumeAttachment {
     pub instance: Reference,
     /// The requested device name, for example `/dev/sdf`.
     pub device: String,
+}
+
+impl VolumeAttachment {
+    /// Whether a node looks for its data on `device`. EC2 has two names for that device.
+    pub(crate) fn is_data_device(device: &str) -> bool {
+        matches!(device.trim_start_matches("/dev/"), "sdf" | "xvdf")
+    }
 }
 
 impl SpecModel for VolumeAttachment {

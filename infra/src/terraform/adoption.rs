@@ -118,7 +118,9 @@ fn plan_retagging(inputs: &AdoptionInputs<'_>) -> Result<Plan, AdoptionRefusal> 
             // Terraform is one of the two engines of the move, so its tag is expected.
             Blocker::OtherManager { manager, .. } if manager == TERRAFORM => {}
             Blocker::OtherManager { id, manager } => return Err(AdoptionRefusal::ThirdManager { id, manager }),
-            Blocker::Foreign { .. } | Blocker::Fixed { .. } => mismatches.push(blocker.to_string()),
+            Blocker::Foreign { .. } | Blocker::Fixed { .. } | Blocker::AmbiguousVolume { .. } => {
+                mismatches.push(blocker.to_string());
+            }
         }
     }
 

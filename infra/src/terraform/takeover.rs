@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::addresses::{NOT_IMPORTED, is_certificate_validation};
-use crate::resource::{ALERTS_TAG, CLUSTER_TAG, MANAGED_BY};
+use crate::resource::{ALERTS_TAG, MANAGED_BY};
 
 /// The size limit of a plan. A plan of the reference network has 400 kB.
 const MAX_BYTES: usize = 256 * 1024 * 1024;
@@ -264,8 +264,8 @@ impl AttributeChange<'_> {
         if let ["tags" | "tags_all", ALERTS_TAG] = path {
             return true;
         }
-        // An import puts this default tag only in `tags_all`. Adding it to `tags` therefore changes nothing in AWS.
-        if let [.., "tags", CLUSTER_TAG] = path {
+        // An import puts default tags only in `tags_all`, which also shows whether a tag is new in AWS.
+        if let [.., "tags", _] = path {
             return is_blank(self.before);
         }
         // This block only keeps the provider's default tags off an object.

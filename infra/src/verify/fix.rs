@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::finding::{Finding, FindingStatus, Severity};
 use crate::plan::{Blocker, Plan, PlanStep, Risk, StepAction, StepId};
+use crate::resource::Kind;
 use crate::resource::{Reference, ResourceKey};
 
 /// A finding that will not be repaired, with the reason.
@@ -54,6 +55,9 @@ pub fn plan_repair<'f>(drift: &Plan, findings: impl IntoIterator<Item = &'f Find
     debug_assert!(plan.steps.iter().all(|step| has_step(drift, step)), "a repair must use only the planner's steps");
     // No selected step touches unobserved or immutable resources. All other blockers still apply.
     plan.blockers.retain(|blocker| !matches!(blocker, Blocker::Unseen(_) | Blocker::Fixed { .. }));
+    if !plan.steps.iter().any(|step| matches!(step.kind(), Kind::Instance | Kind::VolumeAttachment)) {
+        plan.blockers.retain(|blocker| !matches!(blocker, Blocker::AmbiguousVolume { .. }));
+    }
     RepairPlan { plan, left: unrepaired }
 }
 

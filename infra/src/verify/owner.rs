@@ -430,6 +430,10 @@ impl OwnerVpc<'_> {
                 &to_packet_set(block),
             );
         };
+        if subnet.is_empty() {
+            let why = format!("it leaves through the regional NAT gateway {id}, whose own routes are not checked");
+            return untraceable(id, why, &to_packet_set(block));
+        }
         self.check_acl_round_trip(&subnet, Direction::In, block)?;
 
         // The gateway sends the packets on from its own subnet, and from any source port above 1023.

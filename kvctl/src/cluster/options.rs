@@ -136,12 +136,33 @@ impl TerraformOptions {
 /// One subcommand of `kvctl terraform`.
 #[derive(Debug, Clone)]
 pub(crate) enum TerraformStep {
-    Variables { kvnode: Option<PathBuf>, out: Option<PathBuf> },
-    Bootstrap { dry_run: bool },
-    Plan { kvnode: Option<PathBuf>, out: Option<PathBuf> },
-    Apply { kvnode: Option<PathBuf>, plan: Option<PathBuf>, accept_outage: bool, timeout: Duration },
-    Destroy { delete_data: bool, dry_run: bool, timeout: Duration },
-    Unlock { id: String },
+    Variables {
+        kvnode: Option<PathBuf>,
+        out: Option<PathBuf>,
+    },
+    Bootstrap {
+        dry_run: bool,
+    },
+    Plan {
+        kvnode: Option<PathBuf>,
+        out: Option<PathBuf>,
+        skip_preflight: bool,
+    },
+    Apply {
+        kvnode: Option<PathBuf>,
+        plan: Option<PathBuf>,
+        accept_outage: bool,
+        skip_preflight: bool,
+        timeout: Duration,
+    },
+    Destroy {
+        delete_data: bool,
+        dry_run: bool,
+        timeout: Duration,
+    },
+    Unlock {
+        id: String,
+    },
 }
 
 /// The part of the API that a command calls. In AWS it decides whether tunnels are needed, and how many.

@@ -94,6 +94,9 @@ pub struct TerraformPlanArgs {
     /// Path to the kvnode binary [default: next to kvctl, then in PATH]
     #[arg(long, value_name = "PATH")]
     pub kvnode: Option<PathBuf>,
+    /// Do not check quotas, zones and images first
+    #[arg(long)]
+    pub skip_preflight: bool,
     #[command(flatten)]
     pub which: TerraformCommonArgs,
 }
@@ -112,6 +115,9 @@ pub struct TerraformApplyArgs {
     /// Allow downtime while instances are replaced, and the permanent removal of nodes
     #[arg(long)]
     pub accept_outage: bool,
+    /// Do not check quotas, zones and images first
+    #[arg(long)]
+    pub skip_preflight: bool,
     /// Time limit for the whole command
     #[arg(long, value_name = "DURATION", default_value = "60m", value_parser = units::parse_duration_arg)]
     pub timeout: Duration,
@@ -162,9 +168,13 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
     let step = match *command {
         Command::Vars(ref vars) => TerraformStep::Variables { kvnode: vars.kvnode.clone(), out: vars.out.clone() },
         Command::Bootstrap(TerraformBootstrapArgs { dry_run, .. }) => TerraformStep::Bootstrap { dry_run },
-        Command::Plan(ref plan) => TerraformStep::Plan { kvnode: plan.kvnode.clone(), out: plan.out.clone() },
-        Command::Apply(TerraformApplyArgs { ref kvnode, ref plan, timeout, accept_outage, .. }) => {
-            TerraformStep::Apply { kvnode: kvnode.clone(), plan: plan.clone(), timeout, accept_outage }
+        Command::Plan(ref plan) => TerraformStep::Plan {
+            kvnode: plan.kvnode.clone(),
+            out: plan.out.clone(),
+            skip_preflight: plan.skip_preflight,
+        },
+        Command::Apply(TerraformApplyArgs { ref kvnode, ref plan, timeout, accept_outage, skip_preflight, .. }) => {
+            TerraformStep::Apply { kvnode: kvnode.clone(), plan: plan.clone(), timeout, accept_outage, skip_preflight }
         }
         Command::Destroy(TerraformDestroyArgs { delete_data, dry_run, timeout, .. }) => {
             TerraformStep::Destroy { delete_data, dry_run, timeout }

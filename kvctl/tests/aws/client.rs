@@ -143,6 +143,21 @@ impl EmulatorClient {
         serde_json::from_value(self.send("GET", "/strict/denied", "ec2", &[], b"").json()).expect("a list of strings")
     }
 
+    /// Makes the account one that people already use; see `emulator/strict/neighbours.py`.
+    pub(crate) fn add_neighbours(&self) {
+        self.send("POST", "/strict/neighbours", "ec2", &[], b"{}").json();
+    }
+
+    /// Describes each change to the neighbours since they were added.
+    pub(crate) fn changed_neighbours(&self) -> Vec<String> {
+        serde_json::from_value(self.send("GET", "/strict/neighbours", "ec2", &[], b"").json()).expect("strings")
+    }
+
+    /// Describes the load balancer of the default cluster.
+    pub(crate) fn cluster_balancer(&self) -> EmulatorResponse {
+        self.elb("DescribeLoadBalancers", &[("Names.member.1", "kvstore-dev-alb")])
+    }
+
     /// Returns a copy that uses another access key.
     pub(crate) fn signing_as(self, access_key: &'static str) -> Self {
         Self { access_key, ..self }

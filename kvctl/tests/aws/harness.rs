@@ -72,7 +72,7 @@ impl KvctlRun {
 }
 
 impl AwsTestBed {
-    /// Creates a test bed with an empty account. Returns `None` if no emulator is available.
+    /// Creates a test bed whose account has neighbours but no cluster. Returns `None` if no emulator is available.
     pub(crate) fn start() -> Option<Self> {
         let lease = emulator::lease()?;
         let proxy = FaultProxy::start(lease.client());
@@ -94,6 +94,7 @@ impl AwsTestBed {
     pub(crate) fn clear(&self) {
         self.client().reset();
         self.client().configure(&fast_delays());
+        self.client().add_neighbours();
         self.delete_state();
         self.proxy.reset(Vec::new(), 0);
     }

@@ -1,7 +1,8 @@
 //! An inventory of the emulated account, taken without kvctl: one line per resource, with names in place of ids.
 //!
 //! The default VPC and deleted resources that are still listed are omitted. Lines are sorted, so equal inventories mean
-//! equal resources, rules, routes and attributes. Tags are kept separately.
+//! equal resources, rules, routes and attributes. Tags are kept separately. The neighbours are omitted too, and must be
+//! unchanged whenever an inventory is taken.
 
 mod network;
 mod services;
@@ -10,6 +11,9 @@ use std::collections::BTreeMap;
 
 use crate::client::EmulatorClient;
 use crate::xml::XmlElement;
+
+/// The name of the neighbours' VPC and load balancer.
+const NEIGHBOUR: &str = "shop";
 
 pub(crate) type Tags = BTreeMap<String, String>;
 
@@ -27,6 +31,8 @@ pub(crate) struct AccountInventory {
 impl AccountInventory {
     /// Takes an inventory of all resources in the emulator.
     pub(crate) fn take(client: EmulatorClient) -> Self {
+        assert_eq!(client.changed_neighbours(), [""; 0]);
+
         let mut census = Self::default();
         network::observe(client, &mut census);
         services::observe(client, &mut census);

@@ -4,6 +4,8 @@
 
 use std::process::Command;
 
+use serde_json::json;
+
 use crate::harness::UP;
 use crate::instances::{
     EmulatedInstance, bed_with_node_addresses, boot, count_healthy_targets, instance_logs, write_daemon_wrapper,
@@ -37,5 +39,22 @@ fn rolling_upgrade_runs_through_ssm_agents() {
     let run = bed.kvctl("rolling-restart --dry-run");
     run.exits(13);
     assert!(run.stdout.contains("kvnode.service is inactive"), "{run}");
+    bed.client().reset();
+}
+
+#[test]
+#[ignore = "deep: aws"]
+fn roll_with_a_silent_agent_ends_and_names_the_node() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    write_daemon_wrapper(&bed.file("bin/kvnode"), 1);
+    bed.kvctl(UP).exits(0);
+    boot(&bed);
+    bed.client().configure(&json!({ "silent_agents": [bed.inventory().id("kvstore-dev-node-c1")] }));
+
+    let run = bed.kvctl("rolling-restart --yes");
+
+    let output = run.exits(13).to_string();
+    assert!(output.contains("c1") && output.contains("silent for"), "{run}");
+    assert_eq!(count_healthy_targets(bed.client()), 3, "{run}");
     bed.client().reset();
 }

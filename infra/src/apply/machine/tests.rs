@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use super::*;
+use crate::network::NetworkSpec;
+use crate::plan::tests::build_desired_resources;
+use crate::plan::tests::cloud_model::CloudModel;
 use crate::plan::{PlanStep, Risk};
+use crate::pricing::estimate_running;
 use crate::provider::CloudFailure;
 use crate::resource::{DesiredResource, ElasticIp, Spec, Tags};
 
@@ -117,12 +121,12 @@ fn concurrency_is_limited_and_drops_when_throttled() {
 }
 
 #[test]
-fn failure_blocks_new_steps_but_finishes_creations() {
+fn expired_credentials_block_new_steps_but_creations_finish() {
     let plan = plan(&[&[], &[], &[1]]);
     let mut machine = machine(&plan);
     let commands = machine.poll(NOW);
     assert_eq!(commands.len(), 2);
-    machine.finished(0, NOW, OperationResult::Made(Err(failure(FailureClass::Denied))));
+    machine.finished(0, NOW, OperationResult::Made(Err(failure(FailureClass::Credentials))));
     // Step 1 has already created its resource, so it is still configured, but not awaited.
     machine.finished(1, NOW, successful_result(&commands[1]));
     let next = machine.poll(NOW);
@@ -133,8 +137,74 @@ fn failure_blocks_new_steps_but_finishes_creations() {
     assert!(machine.is_over());
     let outcome = machine.into_outcome();
     assert_eq!((outcome.left, outcome.not_started), (vec![1], vec![2]));
-    assert!(matches!(outcome.failed[0].reason, StepFailureReason::Denied { .. }));
+    assert!(matches!(outcome.failed[0].reason, StepFailureReason::Credentials { .. }));
     assert_eq!(outcome.ids.get(&ResourceKey::new(Kind::ElasticIp, "1")).map(String::as_str), Some("eip-1"));
+}
+
+/// Applies a plan in which the step `failing` is denied, and every other call succeeds.
+fn apply_denying(plan: &Plan, failing: StepId) -> ApplyOutcome {
+    let mut machine = machine(plan);
+    while !machine.is_over() {
+        let now = machine.wake().unwrap_or(NOW);
+        for command in machine.poll(now) {
+            let result = match command.operation {
+                _ if command.step == failing => OperationResult::Configured(Err(failure(FailureClass::Denied))),
+                CloudOperation::Poll { .. } if is_deletion(plan, command.step) => {
+                    OperationResult::Seen(Ok(ResourceStatus::Gone))
+                }
+                _ => successful_result(&command),
+            };
+            machine.finished(command.step, now, result);
+        }
+    }
+    machine.into_outcome()
+}
+
+fn depends_on(plan: &Plan, step: StepId, other: StepId) -> bool {
+    plan.steps[step].after.iter().any(|&earlier| earlier == other || depends_on(plan, earlier, other))
+}
+
+#[test]
+fn failed_step_holds_up_only_its_dependents() {
+    let desired = build_desired_resources(NetworkSpec::default());
+    let creation = Plan::between(&desired, &CloudModel::empty().observed);
+    let removal = Plan::removal(&CloudModel::of(&desired).observed, false);
+    for plan in [creation, removal] {
+        for failing in 0..plan.steps.len() {
+            let dependents: Vec<StepId> =
+                (0..plan.steps.len()).filter(|step| depends_on(&plan, *step, failing)).collect();
+            assert_eq!(apply_denying(&plan, failing).not_started, dependents, "{}", plan.steps[failing].key);
+        }
+    }
+}
+
+#[test]
+fn blocked_subnet_leaves_nothing_that_is_billed() {
+    let world = CloudModel::of(&build_desired_resources(NetworkSpec::default()));
+    let plan = Plan::removal(&world.observed, false);
+    for subnet in (0..plan.steps.len()).filter(|step| plan.steps[*step].kind() == Kind::Subnet) {
+        for step in apply_denying(&plan, subnet).not_started {
+            let StepAction::Delete { found } = &plan.steps[step].action else { panic!("a removal only deletes") };
+            assert!(estimate_running("us-east-1", [&found.spec].into_iter()).is_none(), "{}", found.name);
+        }
+    }
+}
+
+#[test]
+fn replacement_survives_a_failed_resize_but_waits_for_a_missing_resource() {
+    let mut world = CloudModel::of(&build_desired_resources(NetworkSpec::default()));
+    let (kind, id) = world.ids(|one| one.kind() == Kind::Object).remove(0);
+    world.remove(kind, &id);
+    let desired = build_desired_resources(NetworkSpec { volume_gib: 700, ..NetworkSpec::default() });
+    let plan = Plan::replacing(&desired, &world.observed, &["a1".parse().unwrap()]);
+    let first = |kind| plan.steps.iter().position(|step| step.kind() == kind).unwrap();
+
+    assert_eq!(plan.steps[first(Kind::Volume)].key.role, "a1");
+    assert_eq!(apply_denying(&plan, first(Kind::Volume)).not_started, [0; 0]);
+
+    let termination = first(Kind::Instance);
+    assert!(is_deletion(&plan, termination) && !depends_on(&plan, termination, first(Kind::Object)));
+    assert!(apply_denying(&plan, first(Kind::Object)).not_started.contains(&termination));
 }
 
 #[test]

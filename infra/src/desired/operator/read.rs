@@ -12,8 +12,8 @@ const EC2_LISTINGS: &str = "DescribeAccountAttributes DescribeAddresses Describe
     DescribeInstances DescribeInternetGateways DescribeManagedPrefixLists DescribeNatGateways DescribeNetworkAcls \
     DescribeNetworkInterfaces DescribePrefixLists DescribeRouteTables DescribeSecurityGroupRules DescribeSecurityGroups \
     DescribeSnapshots DescribeSubnets DescribeTags DescribeVolumes DescribeVolumesModifications DescribeVpcAttribute \
-    DescribeVpcEndpointServices DescribeVpcEndpoints DescribeVpcs GetEbsDefaultKmsKeyId GetManagedPrefixListEntries \
-    GetSecurityGroupsForVpc";
+    DescribeVpcBlockPublicAccessOptions DescribeVpcEndpointServices DescribeVpcEndpoints DescribeVpcs \
+    GetEbsDefaultKmsKeyId GetManagedPrefixListEntries GetSecurityGroupsForVpc";
 /// `ec2:Describe*` would include other teams' user data, launch templates, spot requests and VPN keys.
 const CONDENSED_LISTINGS: &str = "acm:List* ec2:DescribeA* ec2:DescribeFlow* ec2:DescribeIam* ec2:DescribeImages \
     ec2:DescribeIn*s ec2:DescribeN* ec2:Describe*Lists ec2:DescribeRoute* ec2:DescribeSe* ec2:DescribeSn* \
@@ -59,7 +59,7 @@ pub(super) fn statements(scope: &PolicyScope<'_>) -> Vec<Statement> {
         Statement::new("CheckExistingTopic", existing_topic)
             .allow("sns", "GetTopicAttributes ListSubscriptionsByTopic"),
         Statement::new("ResolveImage", image_parameters(scope)).allow("ssm", "GetParameter"),
-        // Terraform calls this action with an image's id in place of an instance's, hence the odd ARN.
+        // The Terraform modules up to 0.6.0 call this with an image's id in place of an instance's, hence the odd ARN.
         Statement::new("ReadImageFirmware", [scope.ec2_arn("instance/ami-*")]).allow("ec2", "GetInstanceUefiData"),
         read_dns(scope),
     ]

@@ -317,8 +317,14 @@ fn open_gossip(world: &mut CloudModel) {
 fn undesired_volumes_are_reported_and_kept() {
     let desired = build_desired_resources(two_zone_spec());
     let mut world = CloudModel::of(&desired);
-    let volume =
-        Volume { zone: "us-east-1a".to_owned(), gib: 1, volume_type: "gp3".to_owned(), encrypted: true, kms_key: None };
+    let volume = Volume {
+        zone: "us-east-1a".to_owned(),
+        gib: 1,
+        volume_type: "gp3".to_owned(),
+        encrypted: true,
+        kms_key: None,
+        recorded_id: None,
+    };
     let old = add_owned(&mut world, Spec::Volume(volume.clone()), "z9");
     let second = add_owned(&mut world, Spec::Volume(volume), "a1");
     let plan = plan_and_converge(&desired, &mut world);

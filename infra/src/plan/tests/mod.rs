@@ -6,6 +6,7 @@ mod mutate;
 mod properties;
 mod render;
 mod saved;
+mod used_account;
 
 use crate::desired::{DesiredInputs, resources};
 use crate::network::{Network, NetworkSpec};

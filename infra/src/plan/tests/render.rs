@@ -43,8 +43,14 @@ fn initial_plan_lists_creations() {
 fn changes_risks_and_notes_are_reported() {
     let desired = build_desired_resources(two_zone_spec());
     let mut world = CloudModel::of(&desired);
-    let volume =
-        Volume { zone: "us-east-1a".to_owned(), gib: 1, volume_type: "gp3".to_owned(), encrypted: true, kms_key: None };
+    let volume = Volume {
+        zone: "us-east-1a".to_owned(),
+        gib: 1,
+        volume_type: "gp3".to_owned(),
+        encrypted: true,
+        kms_key: None,
+        recorded_id: None,
+    };
     let _id = add_owned(&mut world, Spec::Volume(volume), "z9");
     for found in &mut world.observed.found {
         match &mut found.spec {

@@ -51,7 +51,10 @@ pub use preflight::{
     run_preflight,
 };
 #[doc(hidden)]
-pub use preflight::{preflight_resources, preflight_services};
+pub use preflight::{
+    InternetUse, TypeOffer, free_addresses, preflight_public_access, preflight_resources, preflight_services,
+    read_offers,
+};
 pub use s3::objects::{BucketClient, StoredObject};
 #[doc(hidden)]
 pub use s3::record::{RecordStore, StoredRecord};

@@ -59,7 +59,7 @@ fn only_managed_by_tag_may_change() {
     // Terraform would remove tags that others added.
     let more = both(&json!({ "ManagedBy": "kvctl", "Name": "n", "Owner": "bob" }));
     check_update("module.vpc.aws_vpc.main", &more, &theirs, "would change in tags.Owner, tags_all.Owner");
-    let owner = json!({ "kvstore:cluster": "c" });
+    let owner = json!({ "kvstore:cluster": "c", "CostCenter": "4711" });
     check_update(
         "module.vpc.aws_vpc.main",
         &json!({ "id": "vpc-1", "tags": {}, "tags_all": owner }),
@@ -70,7 +70,7 @@ fn only_managed_by_tag_may_change() {
         "module.vpc.aws_vpc.main",
         &both(&json!({})),
         &both(&owner),
-        "would change in tags_all.kvstore:cluster",
+        "would change in tags_all.CostCenter, tags_all.kvstore:cluster",
     );
     // An instance's root volume has tags too.
     let disk = |manager: &str, size: u32| json!({ "root_block_device": [{ "volume_size": size, "tags": tags(manager, "n"), "tags_all": tags("kvctl", "n") }] });

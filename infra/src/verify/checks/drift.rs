@@ -95,7 +95,9 @@ pub(super) fn name_conflicts<'c>(
 ) -> impl Iterator<Item = (&'c ResourceKey, &'c str, &'c str, &'c str)> {
     context.drift.blockers.iter().filter_map(|blocker| match blocker {
         Blocker::Foreign { key, name, id, why } => Some((key, name.as_str(), id.as_str(), why.as_str())),
-        Blocker::Unseen(_) | Blocker::OtherManager { .. } | Blocker::Fixed { .. } => None,
+        Blocker::Unseen(_) | Blocker::OtherManager { .. } | Blocker::Fixed { .. } | Blocker::AmbiguousVolume { .. } => {
+            None
+        }
     })
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::drift::{check_drift, keys_by_id, name_conflicts, owned_changes};
 use super::owners::{self, DriftOwner};
-use crate::plan::{DuplicateResource, MatchedResource};
+use crate::plan::{Blocker, DuplicateResource, MatchedResource};
 use crate::resource::{Kind, MANAGED_BY};
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::ResourceDefect;
@@ -53,7 +53,8 @@ pub(super) const CHECKS: &[Check] = &[
         title: "no resource is duplicated",
         rationale: "A lost API response can make the next run create a duplicate, which costs money and causes \
             confusion. The planner keeps the one that is in use.",
-        fix: "kvctl verify tags --fix deletes the duplicate.",
+        fix: "kvctl verify tags --fix deletes the duplicate, unless it is a volume. Find out which volume holds the \
+            data, and remove the tag kvstore:role from the others.",
         example: "vpc vpc-0b2 is a second kvstore-dev-vpc; vpc-0a1 is kept",
         run: check_duplicates,
         ..BASE_CHECK
@@ -135,11 +136,20 @@ fn check_duplicates(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     for &DuplicateResource { found, kept } in duplicates {
         let is_for_this_check = owners::duplicate_resource_owner(found.kind()) == DriftOwner::Check(check.id);
         if is_for_this_check && let Some(kept_key) = keys.get(&(found.kind(), kept.id.as_str())) {
-            let defect = ResourceDefect::Duplicate { found, kept };
+            let defect = if is_ambiguous_volume(context, &found.id) {
+                ResourceDefect::AmbiguousVolume { found, kept }
+            } else {
+                ResourceDefect::Duplicate { found, kept }
+            };
             let subject = FindingSubject::named(found, &kept.name);
             let finding = check.finding(subject, &[format!("{kept_key}/second")], &defect);
             findings.push(Finding { because: vec![found.id.clone()], ..finding });
         }
     }
     findings
+}
+
+fn is_ambiguous_volume(context: &CheckContext<'_>, id: &String) -> bool {
+    let names_it = |blocker: &Blocker| matches!(blocker, Blocker::AmbiguousVolume { ids, .. } if ids.contains(id));
+    context.drift.blockers.iter().any(names_it)
 }

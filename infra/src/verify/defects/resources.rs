@@ -28,6 +28,8 @@ pub(in crate::verify) enum ResourceDefect<'a> {
     ExtraWithData { kind: Kind, place: &'a str },
     #[error("{} {} is a second {}; {} is kept", .found.kind().noun(), .found.id, .kept.name, .kept.id)]
     Duplicate { found: &'a ObservedResource, kept: &'a ObservedResource },
+    #[error("volumes {} and {} both have the tags of {}; either may hold the data", .kept.id, .found.id, .kept.name)]
+    AmbiguousVolume { found: &'a ObservedResource, kept: &'a ObservedResource },
     #[error("{} {name} has a name of this cluster, but {why}", .kind.noun())]
     NameTaken { kind: Kind, name: &'a str, why: &'a str },
     #[error("{count} of {total} resources are tagged as managed by {}, unlike the others", .managers.join(" or "))]

@@ -31,6 +31,7 @@ fn read_volume<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource)
         volume_type: reader.text(item, Kind::Volume, "type"),
         encrypted: reader.flag_or(item, "encrypted", false),
         kms_key: item.values.get("kms_key_id").and_then(Value::as_str).filter(|key| !key.is_empty()).map(str::to_owned),
+        recorded_id: None,
     };
     reader.add(item, Spec::Volume(spec));
 }

@@ -126,10 +126,7 @@ pub(crate) async fn down(
 ) -> Result<Exit, CommandError> {
     let remove = async |command: AwsCommand<'_>| {
         command.transaction.refuse_protected(options.dry_run).await?;
-        match select_engine(&options.tools, command.target) {
-            AwsEngine::Sdk => Box::pin(sdk::down::run(command, options)).await,
-            AwsEngine::Terraform => Box::pin(terraform::down::run(command, options)).await,
-        }
+        super::down::run(command, select_engine(&options.tools, command.target), options).await
     };
     let command = async {
         terraform::check_binary(session, &options.tools).await?;
@@ -190,12 +187,13 @@ pub(crate) async fn terraform_step(
     };
 
     match options.step.clone() {
-        TerraformStep::Plan { kvnode, out } => {
-            let options = UpOptions { kvnode, dry_run: true, ..base };
+        TerraformStep::Plan { kvnode, out, skip_preflight } => {
+            let options = UpOptions { kvnode, dry_run: true, skip_preflight, ..base };
             with_end_event(session, Box::pin(plan_or_apply(session, request, &options, out.as_deref()))).await
         }
-        TerraformStep::Apply { kvnode, plan, timeout, accept_outage } => {
-            up(session, request, &UpOptions { kvnode, plan, timeout: Some(timeout), accept_outage, ..base }).await
+        TerraformStep::Apply { kvnode, plan, timeout, accept_outage, skip_preflight } => {
+            let options = UpOptions { kvnode, plan, timeout: Some(timeout), accept_outage, skip_preflight, ..base };
+            up(session, request, &options).await
         }
         TerraformStep::Destroy { delete_data, dry_run, timeout } => {
             down(session, request, &DownOptions { delete_data, dry_run, timeout: Some(timeout), ..options.as_down() })

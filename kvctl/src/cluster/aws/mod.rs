@@ -1,4 +1,4 @@
-//! Clusters in AWS. Start at `command`, which selects the engine, and at `up`.
+//! Clusters in AWS. Start at `command`, which selects the engine, and at `up` and `down`.
 //!
 //! Each module imports only those before it: `account`, `state`, `nodes`, `resources`, `change`, `observation`,
 //! `safeguards`, `engine`, `status`, `verify`, and then the commands. Planning is in `infra`. An item that is exported
@@ -7,6 +7,7 @@
 mod account;
 mod change;
 mod command;
+mod down;
 mod engine;
 mod list;
 mod nodes;

@@ -8,6 +8,7 @@ use infra::resource::Kind;
 
 use super::account::connection::{AwsConnection, AwsTarget};
 use super::account::failure::{self, CommandStage};
+use super::account::volumes;
 use super::change::NodeChange;
 use super::nodes::boot::FailedBoots;
 use super::resources::observe::{self, ObservedPlan};
@@ -38,6 +39,7 @@ impl<'a> PendingChange<'a> {
     ) -> Result<Self, CommandError> {
         let mut resources = observe::plan(target, connected, CommandStage::Untouched).await?;
         review::review_cluster(session, target, connected, &resources.observed)?;
+        volumes::warn_of_exchanges(session, target, &resources.plan)?;
 
         let observed = &resources.observed;
         let nodes = Box::pin(NodeChange::detect(session, target, connected, observed, &options.replacements)).await?;
@@ -53,7 +55,7 @@ impl<'a> PendingChange<'a> {
 
     pub(crate) async fn run_preflight(&mut self, target: &AwsTarget, connected: &AwsConnection, options: &UpOptions) {
         if !options.skip_preflight {
-            self.preflight = preflight::check(target, connected, &self.resources.plan).await;
+            self.preflight = preflight::check(target, connected, &self.resources).await;
         }
     }
 

@@ -7,9 +7,9 @@ use std::time::Instant;
 use infra::plan::Plan;
 use kvnode_runtime::clock;
 
-use super::account::binaries;
 use super::account::connection::AwsConnection;
 use super::account::failure::{CommandStage, DURING_UP};
+use super::account::{binaries, volumes};
 use super::change::StagesOutcome;
 use super::engine::interface::{Engine, UpSummary};
 use super::engine::sdk::up::SdkEngine;
@@ -64,6 +64,7 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     let Some(plan) = warn_of_cost_if_half_built(command, connected, proposed).await? else {
         let finish_unchanged = async {
             pending.nodes.end()?;
+            volumes::record(target, &pending.resources.plan)?;
             let summary = Box::pin(finish(command, engine, &boots, began, CommandStage::Untouched)).await?;
             engine.report(&summary, None, &pending.resources.plan)
         };
@@ -75,8 +76,10 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     let apply_and_finish = async {
         job_change.stop_disabled(command, connected).await;
         let remaining = apply_change(command, engine, &pending, &plan, &boots).await?;
+        volumes::record(target, &remaining)?;
 
         let summary = Box::pin(finish(command, engine, &boots, began, DURING_UP)).await?;
+        Box::pin(engine.apply_postponed(&remaining)).await?;
         engine.report(&summary, Some(&plan), &remaining)
     };
     warn_of_cost_on_failure(command, connected, apply_and_finish.await).await
@@ -110,6 +113,7 @@ async fn lock_and_record_intent(
     let AwsCommand { session, target, transaction } = command;
     transaction.lock().await?;
     lost_data::mark_if_new(target, &pending.resources.observed)?;
+    volumes::record(target, &pending.resources.plan)?;
     pending.nodes.begin()?;
     target.save_state_before_change(session, &connected.caller, connected.engine)?;
     transaction.record_up(connected, pending.state.shares_secrets).await

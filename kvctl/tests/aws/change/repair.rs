@@ -64,7 +64,7 @@ pub(crate) fn leave_dead_zone(cluster: &RunningAwsCluster<'_>) {
     cluster.write_spec(&format!("{OTHER_ZONE}\n{alerts}"));
     assert_prints(&cluster.kvctl(UP, 0), "not all resources could be deleted");
     assert_eq!(cluster.ring(), "a1 b1 d1");
-    assert!(!client.elb("DescribeLoadBalancers", &[]).body.contains("us-east-1c"));
+    assert!(!client.cluster_balancer().body.contains("us-east-1c"));
     client.configure(&json!({ "dead_zones": [] }));
     cluster.kvctl(UP, 0);
     cluster.assert_converged("a1 b1 d1");

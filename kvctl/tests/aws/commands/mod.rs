@@ -6,6 +6,7 @@ mod dry_runs;
 pub(crate) mod existing_roles;
 mod lifecycle;
 pub(crate) mod networks;
+mod new_account;
 pub(crate) mod options;
 mod output;
 pub(crate) mod policy;
@@ -21,6 +22,7 @@ pub(crate) mod services;
 mod specification;
 mod target;
 mod uploads;
+pub(crate) mod used_account;
 
 use crate::harness::{AwsTestBed, KvctlRun};
 use crate::proxy::{FaultEffect, FaultRule, Trigger};

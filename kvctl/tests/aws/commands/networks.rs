@@ -154,7 +154,7 @@ pub(crate) fn check_without_internet(bed: &AwsTestBed, engine: &str, kvctl: impl
     assert!(plan.exits(10).stdout.contains("44 less than a NAT gateway"), "{plan}");
     kvctl(&format!("cluster up -f cluster.yaml --yes --engine {engine}")).exits(0);
     let count = |action: &str, id: &str| bed.client().ec2(action, &[]).body.matches(id).count();
-    assert_eq!(count("DescribeNatGateways", "<natGatewayId>") + count("DescribeAddresses", "<allocationId>"), 0);
+    assert_eq!(count("DescribeNatGateways", "<natGatewayId>") + bed.inventory().of_kind("eip").len(), 0);
     assert_eq!(count("DescribeInternetGateways", "kvstore-dev"), 0);
     assert_eq!(count("DescribeVpcEndpoints", "<vpcEndpointId>"), 4);
     kvctl("verify all").exits(0);

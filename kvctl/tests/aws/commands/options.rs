@@ -17,7 +17,7 @@ pub(crate) fn assert_options_applied(bed: &AwsTestBed, engine: &str, kvctl: impl
     let client = bed.client();
     assert_eq!(client.ec2("DescribeNatGateways", &[]).body.matches("<natGatewayId>").count(), 1);
     assert_eq!(client.ec2("DescribeRouteTables", &[]).body.matches("<natGatewayId>").count(), 3);
-    let balancer = client.elb("DescribeLoadBalancers", &[]);
+    let balancer = client.cluster_balancer();
     assert_eq!(balancer.value("Scheme"), "internal");
     assert_eq!(
         client.elb("DescribeListeners", &[("LoadBalancerArn", &balancer.value("LoadBalancerArn"))]).value("Port"),

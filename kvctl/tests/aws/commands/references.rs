@@ -61,7 +61,7 @@ pub(crate) fn write_spec(bed: &AwsTestBed, lines: &str) {
 
 /// Returns the record that points `name` at the load balancer, in the format of `records`.
 pub(crate) fn load_balancer_record(bed: &AwsTestBed, name: &str) -> String {
-    format!("{name} {}", bed.client().elb("DescribeLoadBalancers", &[]).value("DNSName"))
+    format!("{name} {}", bed.client().cluster_balancer().value("DNSName"))
 }
 
 #[test]

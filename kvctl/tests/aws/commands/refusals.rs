@@ -79,7 +79,7 @@ fn preflight_reports_insufficient_quota() {
     bed.client().configure(&json!({ "quota_addresses": 5, "quota_processors": 5 }));
     run_expecting_refusal(&bed, UP, Vec::new(), 13, &["needs 6 vCPUs (quota 5, used 0: ONE TOO MANY)", "L-1216C47A"]);
     bed.client().configure(&json!({ "quota_processors": 64, "quota_vpcs": 1 }));
-    run_expecting_refusal(&bed, PLAN, Vec::new(), 13, &["needs 1 VPC (quota 1, used 1"]);
+    run_expecting_refusal(&bed, PLAN, Vec::new(), 13, &["needs 1 VPC (quota 1, used 2"]);
 }
 
 #[test]

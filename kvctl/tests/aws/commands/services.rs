@@ -25,7 +25,7 @@ pub(crate) fn assert_options_applied(bed: &AwsTestBed, domain: &str) {
     let (client, certificates) = (bed.client(), list_certificates(bed));
     let [certificate] = &certificates[..] else { panic!("{certificates:?}") };
     assert_eq!(["DomainName", "Type", "Status"].map(|field| &certificate[field]), [domain, "AMAZON_ISSUED", "ISSUED"]);
-    let balancer = client.elb("DescribeLoadBalancers", &[]).value("LoadBalancerArn");
+    let balancer = client.cluster_balancer().value("LoadBalancerArn");
     let used = client.elb("DescribeListeners", &[("LoadBalancerArn", &balancer)]).value("CertificateArn");
     assert_eq!(certificate["CertificateArn"], used);
     let context = bed.kvctl("context show").stdout;

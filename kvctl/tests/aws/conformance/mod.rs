@@ -15,6 +15,7 @@ mod network;
 mod parameters;
 mod requests;
 mod sharing;
+mod used_account;
 
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ fn assert_rejected(reply: &EmulatorResponse, code: &str) {
 }
 
 /// Polls until the condition holds. Panics on timeout.
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
+pub(crate) fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let deadline = clock::monotonic_now() + TRANSITION_TIMEOUT;
     while !holds() {
         assert!(clock::monotonic_now() < deadline, "never: {what}");
@@ -77,7 +78,7 @@ fn create_role(client: EmulatorClient, name: &str) {
 }
 
 /// Returns the id of an image that the emulator knows.
-fn image_id(client: EmulatorClient) -> String {
+pub(crate) fn image_id(client: EmulatorClient) -> String {
     let name = "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64";
     let document = serde_json::json!({ "Name": name });
     let response = client.json("ssm", "AmazonSSM.GetParameter", &document).json();

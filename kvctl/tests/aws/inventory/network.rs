@@ -1,6 +1,6 @@
 //! Inventories EC2 resources, ordered so that each resource is named before another refers to it.
 
-use super::{AccountInventory, ec2_tags};
+use super::{AccountInventory, NEIGHBOUR, ec2_tags};
 use crate::client::EmulatorClient;
 use crate::xml::XmlElement;
 
@@ -48,12 +48,12 @@ fn list(client: EmulatorClient, action: &str, path: &str) -> Vec<XmlElement> {
     client.ec2(action, &[]).xml().list(path).to_vec()
 }
 
-/// Records the VPCs and returns the ids of the default ones.
+/// Records the VPCs and returns the ids of the omitted ones: the default VPC and the neighbours'.
 fn record_vpcs(client: EmulatorClient, inventory: &mut AccountInventory) -> Vec<String> {
     let mut defaults = Vec::new();
     for vpc in list(client, "DescribeVpcs", "vpcSet") {
         let id = vpc.text_at("vpcId");
-        if vpc.text_at("isDefault") == "true" {
+        if vpc.text_at("isDefault") == "true" || ec2_tags(&vpc).get("Name").is_some_and(|name| name == NEIGHBOUR) {
             defaults.push(id.to_owned());
             inventory.register_name(id, "default");
             continue;
@@ -80,6 +80,10 @@ fn record_gateways(client: EmulatorClient, inventory: &mut AccountInventory) {
         }
     }
     for address in list(client, "DescribeAddresses", "addressesSet") {
+        // Such an address is part of its load balancer.
+        if address.child("serviceManaged").is_some() {
+            continue;
+        }
         inventory.add("eip", address.text_at("allocationId"), ec2_tags(&address), "");
     }
 }

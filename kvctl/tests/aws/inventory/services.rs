@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{AccountInventory, Tags, query_tags};
+use super::{AccountInventory, NEIGHBOUR, Tags, query_tags};
 use crate::client::{EmulatorClient, REGION};
 use crate::xml::{self, XmlElement};
 
@@ -145,6 +145,9 @@ fn record_load_balancers(client: EmulatorClient, inventory: &mut AccountInventor
     let root = client.elb("DescribeLoadBalancers", &[]).xml();
     for balancer in root.list("DescribeLoadBalancersResult/LoadBalancers") {
         let (arn, name) = (balancer.text_at("LoadBalancerArn"), balancer.text_at("LoadBalancerName"));
+        if name == NEIGHBOUR {
+            continue;
+        }
         let more = client.elb("DescribeLoadBalancerAttributes", &[("LoadBalancerArn", arn)]).xml();
         let more = more.list("DescribeLoadBalancerAttributesResult/Attributes");
         let mut subnets: Vec<String> =

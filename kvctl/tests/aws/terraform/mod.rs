@@ -21,4 +21,5 @@ mod screens;
 mod services;
 mod state;
 mod tools;
+mod used_account;
 mod versions;

@@ -169,7 +169,8 @@ const AWS: ImportRules = &[
     ("list", &["account"]),
     ("rolling_restart", &["account", "state", "nodes"]),
     ("up", &["account", "state", "nodes", "resources", "change", "observation", "safeguards", "engine"]),
-    ("command", &["account", "state", "engine", "status", "up"]),
+    ("down", &["account", "state", "resources", "engine"]),
+    ("command", &["account", "state", "engine", "status", "up", "down"]),
     ("mod", &["*"]),
 ];
 

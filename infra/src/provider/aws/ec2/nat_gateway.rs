@@ -42,7 +42,8 @@ pub(crate) fn to_observed(gateway: &types::NatGateway) -> Option<ObservedResourc
     // A failed or deleting gateway may have lost its address.
     let address = primary.and_then(|address| address.allocation_id()).unwrap_or_default();
     let spec = NatGateway {
-        subnet: Reference::Id(gateway.subnet_id()?.to_owned()),
+        // A regional gateway is in no subnet.
+        subnet: Reference::Id(gateway.subnet_id().unwrap_or_default().to_owned()),
         address: Reference::Id(address.to_owned()),
     };
     Some(observed_with_tags(gateway.nat_gateway_id()?, gateway.tags(), Spec::NatGateway(spec), status_of(gateway)))

@@ -1,11 +1,13 @@
 //! EBS data volumes, identified by their tags. The same listing reports their attachments.
 //!
-//! Only volumes with a role tag are reported, which excludes the instances' root volumes. A volume can only grow, and
-//! is replaced only on request.
+//! Only volumes with a role tag are reported. Root disks never are, although some accounts copy the instance's tags to
+//! them. A volume can only grow, and is replaced only on request.
 
 use aws_sdk_ec2::operation::create_volume::builders::CreateVolumeFluentBuilder;
 use aws_sdk_ec2::operation::delete_volume::builders::DeleteVolumeFluentBuilder;
-use aws_sdk_ec2::types::{self, Filter, ResourceType, VolumeState, VolumeType};
+use aws_sdk_ec2::types::{
+    self, Filter, ResourceType, VolumeModification, VolumeModificationState, VolumeState, VolumeType,
+};
 
 use super::dry_run::{DryRun, probe};
 use super::tagged::{observed_with_tags, repair_tags, resource_filters};
@@ -20,11 +22,13 @@ use crate::provider::aws::client::pages::empty_if_not_found;
 use crate::provider::aws::operation::ResourceContext;
 use crate::provider::aws::scope::ObservationScope;
 use crate::provider::{CloudFailure, FailureClass};
-use crate::resource::{FORMAT_PENDING, FORMAT_TAG, ROLE_TAG, Spec, Volume};
+use crate::resource::{FORMAT_PENDING, FORMAT_TAG, ROLE_TAG, Spec, Volume, VolumeAttachment};
 
 pub(crate) const DESCRIBE: &str = "ec2:DescribeVolumes";
 /// The length of the sequence of client tokens for one node's volumes.
 const MAX_TOKENS: u32 = 100;
+/// The names that images give to their root device.
+const ROOT_DEVICES: [&str; 3] = ["xvda", "sda", "sda1"];
 
 pub(super) async fn list(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<types::Volume>, CloudFailure> {
     let page = |token| clients.ec2.describe_volumes().set_filters(Some(filters.to_vec())).set_next_token(token).send();
@@ -46,12 +50,23 @@ pub(crate) async fn observe(
     for volume in list(clients, &[cluster_filter(scope.cluster)]).await? {
         let found = to_observed(&volume)
             .ok_or_else(|| incomplete_response(DESCRIBE, "readable volume", FailureClass::Transient))?;
-        if found.condition != ResourceStatus::Gone && found.tags.contains_key(ROLE_TAG) {
+        if found.condition != ResourceStatus::Gone && found.tags.contains_key(ROLE_TAG) && !is_disk_of_image(&volume) {
             all.push(found);
             all.extend(volume_attachment::observed_attachments(&volume));
         }
     }
     Ok(all)
+}
+
+/// Whether a volume is an instance's root disk, or a further disk that came with its image.
+fn is_disk_of_image(volume: &types::Volume) -> bool {
+    let has_snapshot = volume.snapshot_id().is_some_and(|id| !id.is_empty());
+    volume.attachments().iter().any(|attachment| {
+        let device = attachment.device().unwrap_or_default();
+        let is_root = ROOT_DEVICES.contains(&device.trim_start_matches("/dev/"));
+        let ends_with_instance = attachment.delete_on_termination() == Some(true);
+        is_root || (has_snapshot && ends_with_instance && !VolumeAttachment::is_data_device(device))
+    })
 }
 
 /// Converts a volume, or returns `None` if it lacks an id or a size. A missing zone or type is reported as "none".
@@ -62,6 +77,7 @@ fn to_observed(volume: &types::Volume) -> Option<ObservedResource> {
         volume_type: volume.volume_type().map_or("none", VolumeType::as_str).to_owned(),
         encrypted: volume.encrypted().unwrap_or(false),
         kms_key: volume.kms_key_id().map(str::to_owned),
+        recorded_id: None,
     };
     Some(observed_with_tags(volume.volume_id()?, volume.tags(), Spec::Volume(spec), status_of(volume)))
 }
@@ -121,7 +137,8 @@ pub(crate) async fn find(cx: ResourceContext<'_>, _spec: &Volume) -> Result<Vec<
     let volumes = list(cx.clients, &resource_filters(cx.resource)).await?;
     let is_alive =
         |volume: &types::Volume| !matches!(status_of(volume), ResourceStatus::Gone | ResourceStatus::Deleting { .. });
-    Ok(volumes.into_iter().filter(is_alive).filter_map(|volume| volume.volume_id).collect())
+    let data_volumes = volumes.into_iter().filter(|volume| is_alive(volume) && !is_disk_of_image(volume));
+    Ok(data_volumes.filter_map(|volume| volume.volume_id).collect())
 }
 
 pub(crate) async fn configure(
@@ -131,15 +148,50 @@ pub(crate) async fn configure(
     changes: Option<&[FieldDifference]>,
 ) -> Result<(), CloudFailure> {
     if any_differs(changes, &["size in GiB", "type"]) {
-        let kind = VolumeType::from(spec.volume_type.as_str());
-        let call = cx.clients.ec2.modify_volume().volume_id(id).size(size(spec)).volume_type(kind).send();
-        cx.clients.call("ec2:ModifyVolume", CallEffect::Idempotent, call).await?;
+        modify(cx.clients, id, spec).await?;
     }
     repair_tags(cx.clients, id, cx.resource, changes).await
 }
 
+/// Requests the size and type, unless an earlier attempt has. EC2 would refuse the repetition.
+async fn modify(clients: &AwsClients, id: &str, spec: &Volume) -> Result<(), CloudFailure> {
+    let kind = VolumeType::from(spec.volume_type.as_str());
+    let is_requested = latest_modification(clients, id)
+        .await?
+        .is_some_and(|latest| latest.target_size() == Some(size(spec)) && latest.target_volume_type() == Some(&kind));
+    if is_requested {
+        return Ok(());
+    }
+
+    let call = clients.ec2.modify_volume().volume_id(id).size(size(spec)).volume_type(kind).send();
+    clients.call("ec2:ModifyVolume", CallEffect::Idempotent, call).await.map(drop)
+}
+
+/// Returns a volume's latest modification, unless it has failed.
+async fn latest_modification(clients: &AwsClients, id: &str) -> Result<Option<VolumeModification>, CloudFailure> {
+    let call = || clients.ec2.describe_volumes_modifications().volume_ids(id).send();
+    let modifications = match clients.read("ec2:DescribeVolumesModifications", call).await {
+        Ok(response) => response.volumes_modifications.unwrap_or_default(),
+        // A volume that was never modified is "not found". A policy that users wrote may lack this action.
+        Err(failure) if matches!(failure.class, FailureClass::Gone | FailureClass::Denied) => return Ok(None),
+        Err(failure) => return Err(failure),
+    };
+    let latest = modifications.into_iter().max_by_key(|modification| modification.start_time);
+    Ok(latest.filter(|latest| latest.modification_state() != Some(&VolumeModificationState::Failed)))
+}
+
+/// A growing volume is pending until EC2 lists its new size. Until then it cannot be attached.
 pub(crate) async fn condition(clients: &AwsClients, id: &str) -> Result<ResourceStatus, CloudFailure> {
-    Ok(find_by_id(clients, id).await?.map_or(ResourceStatus::Gone, |volume| status_of(&volume)))
+    let Some(volume) = find_by_id(clients, id).await? else { return Ok(ResourceStatus::Gone) };
+    let status = status_of(&volume);
+    if status != ResourceStatus::Ready {
+        return Ok(status);
+    }
+
+    let is_modifying = latest_modification(clients, id).await?.is_some_and(|latest| {
+        latest.modification_state() == Some(&VolumeModificationState::Modifying) || latest.target_size() > volume.size()
+    });
+    Ok(if is_modifying { ResourceStatus::Pending { state: "modifying".to_owned() } } else { status })
 }
 
 fn delete_request(clients: &AwsClients, id: &str) -> DeleteVolumeFluentBuilder {
@@ -190,6 +242,23 @@ mod tests {
     }
 
     #[test]
+    fn only_disks_of_the_image_are_ignored() {
+        for (device, snapshot, ends_with_instance, is_ignored) in [
+            ("/dev/xvda", "snap-1", true, true),
+            ("/dev/sda1", "snap-1", false, true),
+            ("/dev/sdb", "snap-1", true, true),
+            ("/dev/sdf", "snap-1", true, false),
+            ("/dev/sdg", "", true, false),
+            ("/dev/sdg", "snap-1", false, false),
+        ] {
+            let attachment =
+                types::VolumeAttachment::builder().device(device).delete_on_termination(ends_with_instance);
+            let disk = types::Volume::builder().snapshot_id(snapshot).attachments(attachment.build()).build();
+            assert_eq!(is_disk_of_image(&disk), is_ignored, "{device} {snapshot} {ends_with_instance}");
+        }
+    }
+
+    #[test]
     fn converts_sdk_volume() {
         let Spec::Volume(spec) = to_observed(&volume("available")).unwrap().spec else { panic!("another kind") };
         let expected = Volume {
@@ -198,6 +267,7 @@ mod tests {
             volume_type: "gp3".to_owned(),
             encrypted: true,
             kms_key: None,
+            recorded_id: None,
         };
         assert_eq!(spec, expected);
         let odd = types::Volume::builder().volume_id("vol-1").size(-1).build();

@@ -126,7 +126,7 @@ async fn zones_by_instance_type<'a>(
     needed_zones_by_type
 }
 
-async fn zones_offering_instance_type(
+pub(super) async fn zones_offering_instance_type(
     clients: &AwsClients,
     instance_type: &str,
 ) -> Result<BTreeSet<String>, CloudFailure> {
@@ -155,7 +155,10 @@ fn evaluate_offerings(instance_type: &str, desired: &BTreeSet<String>, offered: 
         PreflightReport::problem(
             PreflightTopic::Missing,
             format!("instance type {instance_type} is not offered in {}", missing.join(", ")),
-            "choose another instance type or other zones in cluster.yaml",
+            format!(
+                "choose another instance type in cluster.yaml, or zones from {}",
+                Vec::from_iter(offered.clone()).join(", ")
+            ),
         )
     } else {
         PreflightReport::default()

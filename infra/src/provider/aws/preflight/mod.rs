@@ -5,8 +5,10 @@
 //! real operation would report the problem. Formatting is left to the caller.
 
 mod availability;
+mod block_public_access;
 mod default_key;
 mod existing;
+mod offers;
 mod permissions;
 mod quotas;
 mod references;
@@ -19,7 +21,10 @@ use serde::{Deserialize, Serialize};
 use super::client::clients::AwsClients;
 use crate::plan::{Plan, StepAction};
 use crate::provider::{CloudFailure, FailureClass};
+pub use block_public_access::{InternetUse, preflight_public_access};
 pub use existing::{ExistingReferences, preflight_existing};
+pub use offers::{TypeOffer, read_offers};
+pub use quotas::free_addresses;
 use requirements::PlanRequirements;
 pub use services::preflight_services;
 
@@ -56,6 +61,9 @@ pub struct PreflightReport {
     pub warnings: Vec<String>,
     /// Informational results, for example `us-east-1a is use1-az6`.
     pub facts: Vec<String>,
+    /// Lines for `cluster.yaml` with which a refused new cluster fits the account.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<String>,
 }
 
 impl PreflightReport {
@@ -89,6 +97,7 @@ impl PreflightReport {
         self.problems.extend(other.problems);
         self.warnings.extend(other.warnings);
         self.facts.extend(other.facts);
+        self.settings.extend(other.settings);
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use aws_sdk_ec2::types::{AccountAttribute, Filter, NatGatewayState};
+use aws_sdk_ec2::types::{AccountAttribute, Address, Filter, NatGatewayState, Vpc};
 
 use super::requirements::{PlanRequirements, PlannedLocation};
 use super::{PreflightReport, PreflightTopic};
@@ -48,19 +48,31 @@ async fn check_addresses(clients: &AwsClients, needed: usize) -> PreflightReport
         return PreflightReport::default();
     }
 
-    let used = async {
-        let call = || clients.ec2.describe_addresses().send();
-        Ok(clients.read("ec2:DescribeAddresses", call).await?.addresses.unwrap_or_default().len())
-    };
-    let limit = async {
-        match read_quota(clients, &ELASTIC_IP_QUOTA).await {
-            Ok(limit) => Ok(limit),
-            // If the fallback fails too, the warning names the failure of the primary source.
-            Err(quota_failure) => read_elastic_ip_limit(clients).await.map_err(|_| quota_failure),
-        }
-    };
-    let (used, limit) = tokio::join!(used, limit);
-    evaluate_quota(&ELASTIC_IP_QUOTA, REGION_WIDE, needed, used, limit)
+    let (used, limit) = tokio::join!(count_addresses(clients), read_address_quota(clients));
+    evaluate_quota(clients.region(), &ELASTIC_IP_QUOTA, REGION_WIDE, needed, used, limit)
+}
+
+/// Returns how many more Elastic IPs the account may allocate, if that can be read.
+pub async fn free_addresses(clients: &AwsClients) -> Option<usize> {
+    Some(read_address_quota(clients).await.ok()?.saturating_sub(count_addresses(clients).await.ok()?))
+}
+
+async fn count_addresses(clients: &AwsClients) -> Result<usize, CloudFailure> {
+    let response = clients.read("ec2:DescribeAddresses", || clients.ec2.describe_addresses().send()).await?;
+    Ok(response.addresses().iter().filter(|address| uses_quota(address)).count())
+}
+
+/// EC2 also lists the addresses of services such as load balancers, and those from the account's own ranges.
+fn uses_quota(address: &Address) -> bool {
+    address.service_managed().is_none() && address.public_ipv4_pool().is_none_or(|pool| pool == "amazon")
+}
+
+async fn read_address_quota(clients: &AwsClients) -> Result<usize, CloudFailure> {
+    match read_quota(clients, &ELASTIC_IP_QUOTA).await {
+        Ok(limit) => Ok(limit),
+        // If the fallback fails too, the warning names the failure of the primary source.
+        Err(quota_failure) => read_elastic_ip_limit(clients).await.map_err(|_| quota_failure),
+    }
 }
 
 async fn check_networks(clients: &AwsClients, needed: usize) -> PreflightReport {
@@ -68,12 +80,17 @@ async fn check_networks(clients: &AwsClients, needed: usize) -> PreflightReport 
         return PreflightReport::default();
     }
 
-    let used = async {
-        let page = |token| clients.ec2.describe_vpcs().set_next_token(token).send();
-        Ok(clients.pages("ec2:DescribeVpcs", page, |response| (response.vpcs, response.next_token)).await?.len())
-    };
-    let (used, limit) = tokio::join!(used, read_quota(clients, &VPC_QUOTA));
-    evaluate_quota(&VPC_QUOTA, REGION_WIDE, needed, used, limit)
+    let (vpcs, limit) = tokio::join!(list_own_vpcs(clients), read_quota(clients, &VPC_QUOTA));
+    evaluate_quota(clients.region(), &VPC_QUOTA, REGION_WIDE, needed, vpcs.map(|vpcs| vpcs.len()), limit)
+}
+
+/// Lists the region's VPCs, without those that other accounts share with this one.
+pub(super) async fn list_own_vpcs(clients: &AwsClients) -> Result<Vec<Vpc>, CloudFailure> {
+    let account = clients.caller().await?.account;
+    let page = |token| clients.ec2.describe_vpcs().set_next_token(token).send();
+    let mut vpcs = clients.pages("ec2:DescribeVpcs", page, |response| (response.vpcs, response.next_token)).await?;
+    vpcs.retain(|vpc| vpc.owner_id().is_none_or(|owner| owner == account));
+    Ok(vpcs)
 }
 
 /// Checks the NAT gateway quota of each zone in which the plan creates a gateway.
@@ -97,7 +114,8 @@ async fn check_gateways(clients: &AwsClients, needs: &PlanRequirements) -> Prefl
     let mut report = PreflightReport::default();
     for (zone, needed) in count_by_zone(&needs.gateways, &zone_by_subnet) {
         let used = count_in_zone(&gateway_subnets, &zone, &zone_by_subnet);
-        report.add(evaluate_quota(&NAT_GATEWAY_QUOTA, &format!(" in {zone}"), needed, Ok(used), limit.clone()));
+        let suffix = format!(" in {zone}");
+        report.add(evaluate_quota(clients.region(), &NAT_GATEWAY_QUOTA, &suffix, needed, Ok(used), limit.clone()));
     }
     report
 }
@@ -169,6 +187,7 @@ async fn read_elastic_ip_limit(clients: &AwsClients) -> Result<usize, CloudFailu
 /// Reports whether `needed` more resources fit in the quota. `zone_suffix`, such as " in us-east-1a", follows the
 /// resources' name in messages.
 pub(super) fn evaluate_quota(
+    region: &str,
     quota: &ServiceQuota,
     zone_suffix: &str,
     needed: usize,
@@ -180,7 +199,13 @@ pub(super) fn evaluate_quota(
         (Ok(used), Ok(limit)) if used + needed > limit => PreflightReport::problem(
             PreflightTopic::Quota,
             format!("needs {needed} {noun} (quota {limit}, used {used}: {})", describe_surplus(used + needed - limit)),
-            format!("release some, or raise quota {} of service {} (Service Quotas)", quota.code, quota.service),
+            format!(
+                "release some, or raise the quota: aws service-quotas request-service-quota-increase --region {region} \
+                 --service-code {} --quota-code {} --desired-value {}",
+                quota.service,
+                quota.code,
+                used + needed
+            ),
         ),
         (Ok(used), Ok(limit)) => PreflightReport::fact(format!("needs {needed} {noun} (quota {limit}, used {used})")),
         (Err(failure), _) => {
@@ -237,11 +262,19 @@ mod tests {
                 None,
             ),
         ] {
-            let report = evaluate_quota(&ELASTIC_IP_QUOTA, "", needed, used, limit);
+            let report = evaluate_quota("us-east-1", &ELASTIC_IP_QUOTA, "", needed, used, limit);
             assert_eq!(report.problems.first().map(|problem| problem.what.as_str()), problem);
             assert_eq!(report.warnings.first().map(String::as_str), warning);
             assert_eq!(report.facts.first().map(String::as_str), fact);
         }
+    }
+
+    #[test]
+    fn only_allocations_from_amazons_pool_use_the_quota() {
+        let from_pool = |pool: &str| Address::builder().public_ipv4_pool(pool);
+        assert!(uses_quota(&from_pool("amazon").build()));
+        assert!(!uses_quota(&from_pool("amazon").service_managed("alb".into()).build()));
+        assert!(!uses_quota(&from_pool("ipv4pool-ec2-0123").build()));
     }
 
     #[test]

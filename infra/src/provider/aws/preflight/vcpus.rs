@@ -50,10 +50,18 @@ pub(super) async fn check(clients: &AwsClients, needs: &PlanRequirements) -> Pre
     // A leaving node is deleted only after the added ones have its data.
     let peaks_before_deletions = added > 0 && used + added > kept + needed;
     if peaks_before_deletions {
-        evaluate_quota(&VCPU_QUOTA, REGION_WIDE, added, Ok(used), limit)
+        evaluate_quota(clients.region(), &VCPU_QUOTA, REGION_WIDE, added, Ok(used), limit)
     } else {
-        evaluate_quota(&VCPU_QUOTA, REGION_WIDE, needed, Ok(kept), limit)
+        evaluate_quota(clients.region(), &VCPU_QUOTA, REGION_WIDE, needed, Ok(kept), limit)
     }
+}
+
+/// Returns how many more instances of each of `types` fit the quota. It omits the types that another quota covers.
+pub(super) async fn room_by_type(clients: &AwsClients, types: &BTreeSet<&String>) -> Result<CountByType, CloudFailure> {
+    let running = count_running(clients).await?;
+    let vcpus_per_type = vcpus_by_type(clients, &running.keys().chain(types.iter().copied()).collect()).await?;
+    let free = read_quota(clients, &VCPU_QUOTA).await?.saturating_sub(total_vcpus(&running, &vcpus_per_type));
+    Ok(filter_standard_families(&vcpus_per_type).into_iter().map(|(kind, vcpus)| (kind, free / vcpus.max(1))).collect())
 }
 
 fn filter_standard_families(instances: &CountByType) -> CountByType {
@@ -119,7 +127,7 @@ mod tests {
             count(&[("im4gn.large", 1), ("m6i.large", 3), ("t3.micro", 1)])
         );
         assert_eq!(total_vcpus(&filter_standard_families(&instances), &vcpus_per_type), 10);
-        let found = evaluate_quota(&VCPU_QUOTA, "", 6, Ok(0), Ok(5));
+        let found = evaluate_quota("us-east-1", &VCPU_QUOTA, "", 6, Ok(0), Ok(5));
         assert_eq!(found.problems[0].what, "needs 6 vCPUs (quota 5, used 0: ONE TOO MANY)");
         assert!(found.problems[0].fix.contains("L-1216C47A"));
     }

@@ -3,7 +3,7 @@
 //! They are files in the cluster's directory, which `share` keeps in AWS. Only `up --kvnode`, a change of the CPU
 //! architecture, and rolls that have reached every node change them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use certificates::write_private;
@@ -59,7 +59,7 @@ impl Program {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-struct DaemonRecord {
+pub(super) struct DaemonRecord {
     sha256: Option<String>,
     is_arm: bool,
     /// The digest of the kvctl with which the nodes take backups.
@@ -71,6 +71,9 @@ struct DaemonRecord {
     /// Whether no daemon has started yet. It is in this file because 0.4.0 refuses a state with any further file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_first_start: bool,
+    /// The id of each node's data volume, which is here for the same reason. Releases up to 0.6.0 may drop it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) volumes: BTreeMap<String, String>,
 }
 
 /// The nodes that have received the latest binary or settings, possibly in several rolls.
@@ -91,7 +94,7 @@ impl Rollout {
     }
 }
 
-fn load(target: &AwsTarget) -> Result<DaemonRecord, CommandError> {
+pub(super) fn load(target: &AwsTarget) -> Result<DaemonRecord, CommandError> {
     Ok(load_json(&target.dir, DAEMON_FILE)?.unwrap_or_default())
 }
 

@@ -57,7 +57,8 @@ impl AwsConnection {
         let material = ClusterDirMaterial::new(target.dir.clone(), binary.0.clone(), binary.1.clone());
         let cloud = self.cloud.with_material(Arc::new(material.with_job_programs(job_programs)));
         let connected = Self { cloud, binary, ..self };
-        Self { desired: connected.resources(&target.network), ..connected }
+        let desired = super::volumes::with_recorded_ids(target, connected.resources(&target.network));
+        Self { desired, ..connected }
     }
 
     pub(crate) fn job_digests(&self) -> JobDigests {

@@ -96,6 +96,7 @@ impl NodeChange<'_> {
         let rest = observation
             .plan
             .without_deletions()
+            .filtered(|step| !step.only_removes_policies())
             .filtered(|step| !matches!(step.kind(), Kind::TargetRegistration | Kind::Alarm | Kind::Object));
         let only_detaches = rest.steps.iter().all(|step| {
             matches!(step.action, StepAction::Update { .. })

@@ -38,6 +38,11 @@ pub(crate) trait Engine: StageEngine {
         boots: &BootMonitor<'_>,
     ) -> Result<Plan, CommandError>;
 
+    /// Takes the steps that no node needs and that [`Engine::apply`] has left in `remaining`, after all other work.
+    async fn apply_postponed(&self, _remaining: &Plan) -> Result<(), CommandError> {
+        Ok(())
+    }
+
     /// Returns how long `up` waits for the nodes to serve, or `None` if the engine's plan includes that wait.
     fn node_timeout(&self) -> Option<Duration>;
 

@@ -3,8 +3,10 @@
 //! `observe` reads and plans, and `preflight` finds what AWS would refuse. `apply` runs the steps while `progress`
 //! displays them. `overview` counts resources, `remains` lists those that still cost money, and `kept_bucket` the
 //! backups that outlive a cluster.
-//! `review` warns of a specification's risks, and `short_plan` fits a plan to a terminal.
+//! `review` warns of a specification's risks, and `short_plan` fits a plan to a terminal. `alternative` finds
+//! settings that the preflight accepts.
 
+mod alternative;
 pub(super) mod apply;
 pub(super) mod kept_bucket;
 pub(super) mod observe;

@@ -6,11 +6,14 @@ use infra::network::Network;
 use infra::observed::ObservedResource;
 use infra::plan::{Plan, PlanStep, StepAction};
 use infra::provider::aws::{
-    AwsClients, ExistingReferences, PreflightReport, PreflightTopic, needs_preflight, preflight_existing,
-    preflight_resources, preflight_services, run_preflight,
+    AwsClients, ExistingReferences, InternetUse, PreflightReport, PreflightTopic, needs_preflight, preflight_existing,
+    preflight_public_access, preflight_resources, preflight_services, run_preflight,
 };
+use infra::resource::Kind;
 use infra::verify::owner;
 
+use super::alternative::suggest_settings;
+use super::observe::ObservedPlan;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::CommandStage;
 use crate::context::AwsEngine;
@@ -18,7 +21,12 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 
 /// Runs the preflight, if the plan needs it.
-pub(crate) async fn check(target: &AwsTarget, connected: &AwsConnection, plan: &Plan) -> Option<PreflightReport> {
+pub(crate) async fn check(
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    current: &ObservedPlan,
+) -> Option<PreflightReport> {
+    let ObservedPlan { plan, observed, .. } = current;
     if !plan_requires_preflight(plan) {
         return None;
     }
@@ -30,6 +38,14 @@ pub(crate) async fn check(target: &AwsTarget, connected: &AwsConnection, plan: &
         AwsEngine::Terraform => Box::pin(preflight_resources(clients, plan)).await,
     };
     report.add(Box::pin(check_referenced_resources(clients, &target.network, plan)).await);
+    report.add(Box::pin(preflight_public_access(clients, &internet_use(&target.network), plan)).await);
+
+    // Volumes tie a cluster to its zones, and so do the subnets of an existing VPC.
+    let may_change_layout =
+        observed.of(Kind::Volume).next().is_none() && observed.unseen.is_empty() && target.network.vpc_id().is_none();
+    if may_change_layout && does_not_fit(&report) {
+        report.settings = Box::pin(suggest_settings(clients, &target.network)).await;
+    }
     Some(report)
 }
 
@@ -67,6 +83,33 @@ async fn check_referenced_resources(clients: &AwsClients, network: &Network, pla
     report
 }
 
+fn internet_use(network: &Network) -> InternetUse<'_> {
+    let existing_zones = network.existing().zones.values();
+    InternetUse {
+        has_public_balancer: network.has_load_balancer() && !network.is_internal(),
+        uses_nat: !network.is_offline(),
+        existing_vpc: network.vpc_id(),
+        existing_public_subnets: existing_zones.filter_map(|zone| zone.public_subnet.clone()).collect(),
+    }
+}
+
+fn does_not_fit(report: &PreflightReport) -> bool {
+    report.problems.iter().any(|problem| matches!(problem.topic, PreflightTopic::Quota | PreflightTopic::Missing))
+}
+
+/// Returns the advice that follows the fixes of the single problems: settings that fit, and how to skip the checks.
+pub(crate) fn general_advice(report: &PreflightReport) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !report.settings.is_empty() {
+        lines.push("these settings in cluster.yaml fit the account:".to_owned());
+        lines.extend(report.settings.iter().map(|setting| format!("  {setting}")));
+    }
+    if does_not_fit(report) {
+        lines.push("if a check is wrong about your account, add --skip-preflight".to_owned());
+    }
+    lines
+}
+
 /// Fails with all problems of the report. Problems of access decide the exit code, because other credentials may
 /// change the other findings.
 pub(crate) fn refuse_problems(report: &PreflightReport) -> Result<(), CommandError> {
@@ -88,5 +131,6 @@ pub(crate) fn refuse_problems(report: &PreflightReport) -> Result<(), CommandErr
     for fix in fixes {
         error = error.hint(fix);
     }
+    let error = general_advice(report).into_iter().fold(error, CommandError::hint);
     Err(error.hint(CommandStage::Untouched.hint()))
 }

@@ -1,4 +1,4 @@
-//! What still costs money after `cluster down`, or after an `up` that has failed.
+//! What still costs money after `cluster down`, or after an `up` or `down` that has failed.
 //!
 //! Both engines print it. The prices are in `infra::pricing`.
 
@@ -13,11 +13,11 @@ use serde::Serialize;
 use super::observe;
 use super::progress::pluralize_kind;
 use crate::cluster::aws::account::binaries;
-use crate::cluster::aws::account::connection::AwsConnection;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::DURING_UP;
 use crate::cluster::aws::state::{self, AwsCommand, Transaction};
 
-/// How long the error of `up` may wait for the list of running resources.
+/// How long an error may wait for the list of running resources.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The state that stays after `down`, and the cost of all that stays.
@@ -77,18 +77,36 @@ impl Remains {
 /// Says which resources a failed `up` leaves running, and what they cost. Says nothing if they are all free.
 pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &AwsConnection) {
     let AwsCommand { session, target, .. } = command;
+    let Some(mut text) = Box::pin(describe_running(target, connected)).await else { return };
+
+    // `down` is suggested only for a cluster that is known never to have served.
+    if binaries::is_first_start(target).unwrap_or_default() {
+        let unprotect = if target.network.is_protected() { "kvctl cluster unprotect, then " } else { "" };
+        text.push_str(&format!("\n         to give up and remove them: {unprotect}kvctl cluster down"));
+    }
+    session.ui.warn(text);
+}
+
+/// Describes what a failed `down` leaves running, and what that costs.
+pub(crate) async fn describe_left_running(target: &AwsTarget, connected: &AwsConnection) -> String {
+    let text = Box::pin(describe_running(target, connected)).await;
+    text.unwrap_or_else(|| "running  nothing that is billed by the hour".to_owned())
+}
+
+/// Counts the cluster's resources that cost money, and adds their cost. Returns `None` if there are none.
+async fn describe_running(target: &AwsTarget, connected: &AwsConnection) -> Option<String> {
     let region = target.network.region();
     let read = observe::read_resources(target, connected, DURING_UP);
     let observed = clock::until(clock::monotonic_now() + READ_TIMEOUT, read).await.and_then(Result::ok);
 
     let complete_observation = observed.filter(|observed| observed.unseen.is_empty());
-    let mut text = match complete_observation {
+    let text = match complete_observation {
         Some(observed) => {
             let existing = observed.found.iter().filter(|found| {
                 found.cluster() == Some(target.name.as_str())
                     && matches!(found.condition, ResourceStatus::Ready | ResourceStatus::Pending { .. })
             });
-            let Some(running) = pricing::estimate_running(region, existing.map(|found| &found.spec)) else { return };
+            let running = pricing::estimate_running(region, existing.map(|found| &found.spec))?;
             let counts =
                 running.counts.iter().map(|(kind, count)| format!("{count} {}", pluralize_kind(*kind, *count)));
             format!("running  {}\ncost     {}", counts.collect::<Vec<_>>().join(", "), running.cost.sentence())
@@ -98,11 +116,5 @@ pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &Aw
             format!("running  unknown, because AWS could not be read\ncost     for the whole cluster, {full_cost}")
         }
     };
-
-    // `down` is suggested only for a cluster that is known never to have served.
-    if binaries::is_first_start(target).unwrap_or_default() {
-        let unprotect = if target.network.is_protected() { "kvctl cluster unprotect, then " } else { "" };
-        text.push_str(&format!("\n         to give up and remove them: {unprotect}kvctl cluster down"));
-    }
-    session.ui.warn(text);
+    Some(text)
 }

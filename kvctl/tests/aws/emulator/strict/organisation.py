@@ -37,11 +37,13 @@ def _block_state(*ids: str) -> dict[str, str]:
 
 def require_tags(call: Call) -> None:
     """A service control policy sees only the tags in the request itself. It applies to dry runs too."""
+    if f"Credential={ADMINISTRATOR}/" in call.response.headers.get("Authorization", ""):
+        return
     for kind in TAGGED_AT_CREATION.get(call.action, ()):
         specifications = [one for one in call.get("TagSpecifications", []) if one.get("ResourceType") == kind]
         given = {tag["Key"] for one in specifications for tag in one.get("Tags", [])}
-        if not given.issuperset(STATE.settings.required_tags) and call.response.get_access_key() != ADMINISTRATOR:
-            message = f"You are not authorized to perform {call.action} on {kind}/*: a service control policy denies it."
+        if not given.issuperset(STATE.settings.required_tags):
+            message = f"A service control policy denies {call.action} on {kind}/*."
             call.refuse("UnauthorizedOperation", message, 403)
 
 

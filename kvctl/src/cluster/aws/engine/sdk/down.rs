@@ -1,44 +1,31 @@
-//! `cluster down` in AWS: lists the cluster's resources, asks, deletes them in order, and checks that none is left.
+//! The SDK engine's part of `cluster down`: it shows the removal plan as it is, and reports the result.
 //!
-//! Only resources with the cluster's tag, or inside such a resource, are deleted. Volumes and secrets are kept without
-//! `--delete-data`, and a bucket with backups is always kept. A second call resumes.
+//! The engine has no state, so the deletions that both engines share do all the work.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use infra::observed::ObservedCluster;
 use infra::plan::Plan;
 use infra::resource::Kind;
 use kvnode_runtime::clock;
 use serde::Serialize;
 
 use super::DEFAULT_TIMEOUT;
-use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
-use crate::cluster::aws::account::failure::{self, CommandStage};
-use crate::cluster::aws::resources::apply::apply_plan;
+use crate::cluster::aws::account::connection::AwsConnection;
+use crate::cluster::aws::account::failure::CommandStage;
+use crate::cluster::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
 use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::progress::pluralize_kind;
 use crate::cluster::aws::resources::remains::Remains;
-use crate::cluster::aws::resources::{kept_bucket, observe, short_plan};
-use crate::cluster::aws::safeguards::alerts;
+use crate::cluster::aws::resources::{kept_bucket, short_plan};
 use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::options::DownOptions;
-use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::state::ClusterDir;
+use crate::state::{ClusterDir, ClusterLock};
 use crate::ui::{Stream, pluralize};
 
-/// Maximum number of removal plans per run. Later rounds delete resources that became visible in the meantime.
-const MAX_ROUNDS: u32 = 3;
-/// Consecutive empty observations required to conclude that no resource is left.
-const REQUIRED_EMPTY_OBSERVATIONS: u32 = 2;
-/// Delay between the observations that confirm that no resource is left.
-const OBSERVATION_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The stage for errors that occur after the first change.
-const AFTER_CHANGES: CommandStage = CommandStage::Changed("kvctl cluster down");
 /// Maximum number of names listed per resource kind.
 const MAX_LISTED_NAMES: usize = 8;
 
@@ -56,128 +43,95 @@ struct AwsDownReport<'a> {
     seconds: f64,
 }
 
-pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Result<Exit, CommandError> {
-    let AwsCommand { session, target, transaction } = command;
-    let DownOptions { delete_data, dry_run, timeout, .. } = *options;
-    let began = clock::monotonic_now();
-    let connected = target.connect_without_binary(session).await?;
-    let find_remains = async |observed: &ObservedCluster, plan: &Plan| {
-        let keeps_bucket = kept_resources(plan).contains_key(&Kind::Bucket);
-        Remains::find(transaction, observed, delete_data, keeps_bucket).await
-    };
-    if dry_run {
-        let (observed, plan) = plan_removal(target, &connected, delete_data, CommandStage::Untouched).await?;
-        return print_plan(session, &plan, &find_remains(&observed, &plan).await);
+pub(crate) struct SdkRemoval<'a> {
+    command: AwsCommand<'a>,
+    options: &'a DownOptions,
+    connected: AwsConnection,
+    began: Instant,
+    /// `None` in a dry run.
+    _lock: Option<ClusterLock>,
+}
+
+impl<'a> SdkRemoval<'a> {
+    pub(crate) async fn open(command: AwsCommand<'a>, options: &'a DownOptions) -> Result<Self, CommandError> {
+        let began = clock::monotonic_now();
+        let connected = command.target.connect_without_binary(command.session).await?;
+        ClusterDir::ensure_dir(command.target.dir.root())?;
+        let lock = if options.dry_run { None } else { Some(command.target.dir.lock()?) };
+        Ok(Self { command, options, connected, began, _lock: lock })
+    }
+}
+
+impl RemovalEngine for SdkRemoval<'_> {
+    type Proposal = Plan;
+
+    const COMMAND: &'static str = "kvctl cluster down";
+
+    fn connection(&self) -> &AwsConnection {
+        &self.connected
     }
 
-    ClusterDir::ensure_dir(target.dir.root())?;
-    let lock = target.dir.lock()?;
-    let (observed, mut plan) = plan_settled_removal(target, &connected, delete_data, CommandStage::Untouched).await?;
-    if !plan.is_empty() {
-        confirm_removal(command, &connected, &plan, delete_data).await?;
+    fn time_left(&self) -> Duration {
+        let timeout = self.options.timeout.unwrap_or(DEFAULT_TIMEOUT);
+        timeout.saturating_sub(clock::monotonic_now().duration_since(self.began))
     }
 
-    // Resources may become visible late, so the removal is planned again until nothing is left.
-    let mut deleted = 0;
-    let mut rounds = 0;
-    while !plan.is_empty() {
-        rounds += 1;
-        if rounds > MAX_ROUNDS {
-            let message = format!("{} of cluster {} still exist", format_resource_count(plan.steps.len()), target.name);
-            return Err(CommandError::new(Exit::Partial, message).hint("to continue: kvctl cluster down"));
+    async fn propose(&self, removal: &ClusterRemoval) -> Result<Plan, CommandError> {
+        Ok(removal.plan.clone())
+    }
+
+    async fn recheck(&self, plan: &Plan) -> Result<(), CommandError> {
+        let AwsCommand { session, target, .. } = self.command;
+        if session.settings.yes {
+            return Ok(());
         }
-        let stage = if rounds == 1 { CommandStage::Untouched } else { AFTER_CHANGES };
-        failure::refuse_blocked(&plan, AwsEngine::Sdk, stage)?;
-        let time_left = timeout.unwrap_or(DEFAULT_TIMEOUT).saturating_sub(clock::monotonic_now().duration_since(began));
-        deleted += apply_plan(command, &connected, &plan, time_left, "kvctl cluster down").await?;
-        (_, plan) = plan_settled_removal(target, &connected, delete_data, AFTER_CHANGES).await?;
-    }
 
-    let kept = kept_resources(&plan);
-    for bucket in kept.get(&Kind::Bucket).into_iter().flatten() {
-        // If there was nothing to delete, the cluster's lock in AWS has not been taken yet.
-        transaction.lock_for_cleanup(delete_data).await?;
-        kept_bucket::delete_managed_contents(session, target, &connected, bucket, AFTER_CHANGES).await?;
+        let current =
+            ClusterRemoval::plan(target, &self.connected, self.options.delete_data, CommandStage::Untouched).await?;
+        plan.check(&current.observed).map_err(|stale| {
+            CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; run the command again")
+        })
     }
-
-    // `delete_state` locks the cluster's directory itself.
-    drop(lock);
-    if delete_data {
-        Box::pin(transaction.delete_state()).await?;
-    }
-
-    let document = AwsDownReport {
-        cluster: target.name.as_str(),
-        label: &target.state_entry.label,
-        deleted,
-        kept,
-        remains: find_remains(&observed, &plan).await,
-        data_deleted: delete_data,
-        calls: connected.cloud.clients().log().count(),
-        seconds: clock::monotonic_now().duration_since(began).as_secs_f64(),
-    };
-    print_result(session, &document, |ui| ui.outcome(render_report(&document)))?;
-    Ok(Exit::Ok)
 }
 
-/// Shows the plan and asks the operator. Fails if the plan is blocked or has become stale.
-async fn confirm_removal(
-    command: AwsCommand<'_>,
-    connected: &AwsConnection,
-    plan: &Plan,
-    delete_data: bool,
-) -> Result<(), CommandError> {
-    let AwsCommand { session, target, .. } = command;
-    failure::refuse_blocked(plan, AwsEngine::Sdk, CommandStage::Untouched)?;
-    let steps = if session.ui.is_short(Stream::Stderr) { short_plan::render_removal(plan) } else { plan.listing() };
-    session.ui.note(steps.trim_end());
-    let question = format!("This deletes {} of cluster {}", format_resource_count(plan.steps.len()), target.name);
-    session.ui.confirm(&question, target.name.as_str())?;
-    if session.settings.yes {
-        return Ok(());
+impl RemovalProposal for Plan {
+    fn count(&self) -> usize {
+        self.steps.len()
     }
 
-    // The resources may have changed while the prompt was open.
-    let (observed, _) = plan_removal(target, connected, delete_data, CommandStage::Untouched).await?;
-    plan.check(&observed).map_err(|stale| {
-        CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; run the command again")
-    })
-}
+    fn render(&self, is_short: bool) -> String {
+        let steps = if is_short { short_plan::render_removal(self) } else { self.listing() };
+        steps.trim_end().to_owned()
+    }
 
-/// Observes the cluster's resources and plans their removal.
-async fn plan_removal(
-    target: &AwsTarget,
-    connected: &AwsConnection,
-    delete_data: bool,
-    stage: CommandStage,
-) -> Result<(ObservedCluster, Plan), CommandError> {
-    let mut observed = observe::read_resources(target, connected, stage).await?;
-    // Both calls remove kept resources from `observed`, and return notes that say why they are kept.
-    let bucket_notes = kept_bucket::exclude(target, connected, &mut observed, delete_data, stage).await?;
-    let topic_note = alerts::keep_topic(target, connected, &mut observed, delete_data, stage).await?;
+    fn print_plan(&self, session: &Session, remains: &Remains) -> Result<(), CommandError> {
+        let is_short = session.ui.is_short(Stream::Stdout);
+        let steps = if is_short {
+            short_plan::with_verdict(&self.verdict(), &short_plan::render_removal(self))
+        } else {
+            format!("{}\n{}", self.verdict(), self.listing())
+        };
 
-    let keep_data = !delete_data;
-    let mut plan = Plan::removal(&observed, keep_data);
-    plan.notes.extend(bucket_notes);
-    plan.notes.extend(topic_note);
-    Ok((observed, plan))
-}
-
-/// Plans the removal. An empty plan is returned only after [`REQUIRED_EMPTY_OBSERVATIONS`] observations agree.
-async fn plan_settled_removal(
-    target: &AwsTarget,
-    connected: &AwsConnection,
-    delete_data: bool,
-    stage: CommandStage,
-) -> Result<(ObservedCluster, Plan), CommandError> {
-    let mut observations = 1;
-    loop {
-        let (observed, plan) = plan_removal(target, connected, delete_data, stage).await?;
-        if !plan.is_empty() || observations == REQUIRED_EMPTY_OBSERVATIONS {
-            return Ok((observed, plan));
+        let mut text = steps.trim_end().to_owned() + &remains.render();
+        if is_short && !self.steps.is_empty() && self.blockers.is_empty() {
+            text.push_str(&short_plan::applying_command());
         }
-        observations += 1;
-        clock::sleep(OBSERVATION_INTERVAL).await;
+        print_result(session, self, |ui| ui.text(text))
+    }
+
+    fn print_report(&self, session: &Session, summary: DownSummary<'_>) -> Result<(), CommandError> {
+        let DownSummary { target, kept, deleted, remains, data_deleted, calls, seconds } = summary;
+        let document = AwsDownReport {
+            cluster: target.name.as_str(),
+            label: &target.state_entry.label,
+            deleted,
+            kept: kept_resources(&kept.plan),
+            remains,
+            data_deleted,
+            calls,
+            seconds,
+        };
+        print_result(session, &document, |ui| ui.outcome(render_report(&document)))
     }
 }
 
@@ -193,34 +147,13 @@ fn kept_resources(plan: &Plan) -> BTreeMap<Kind, Vec<String>> {
     kinds
 }
 
-fn format_resource_count(resources: usize) -> String {
-    pluralize(resources, "resource")
-}
-
-fn print_plan(session: &Session, plan: &Plan, remains: &Remains) -> Result<Exit, CommandError> {
-    let is_short = session.ui.is_short(Stream::Stdout);
-    let steps = if is_short {
-        short_plan::with_verdict(&plan.verdict(), &short_plan::render_removal(plan))
-    } else {
-        format!("{}\n{}", plan.verdict(), plan.listing())
-    };
-    let mut text = steps.trim_end().to_owned() + &remains.render();
-    if is_short && !plan.steps.is_empty() && plan.blockers.is_empty() {
-        text.push_str(&short_plan::applying_command());
-    }
-
-    print_result(session, plan, |ui| ui.text(text))?;
-    failure::refuse_blocked(plan, AwsEngine::Sdk, CommandStage::Untouched)?;
-    Ok(if plan.is_empty() { Exit::Ok } else { Exit::Findings })
-}
-
 fn render_report(document: &AwsDownReport<'_>) -> String {
     let AwsDownReport { cluster, label, deleted, kept, calls, seconds, .. } = document;
     let mut text = match deleted {
         0 => format!("Cluster {cluster}: nothing to delete ({calls} calls)."),
         _ => format!(
             "Cluster {cluster} is gone: {} deleted, {calls} calls, {seconds:.0} s.",
-            format_resource_count(*deleted)
+            pluralize(*deleted, "resource")
         ),
     };
 
@@ -241,6 +174,7 @@ fn render_report(document: &AwsDownReport<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use infra::observed::ObservedCluster;
     use infra::plan::PlanNote;
     use infra::resource::ResourceKey;
 

@@ -17,7 +17,7 @@ use crate::cluster::aws::observation::PendingChange;
 use crate::cluster::aws::resources::observe::ObservedPlan;
 use crate::cluster::aws::resources::overview::{self, print_result};
 use crate::cluster::aws::resources::progress::pluralize_kind;
-use crate::cluster::aws::resources::short_plan;
+use crate::cluster::aws::resources::{preflight, short_plan};
 use crate::cluster::aws::safeguards::lost_data;
 use crate::cluster::aws::state::StatePlan;
 use crate::cluster::options::UpOptions;
@@ -173,8 +173,9 @@ pub(super) fn render(
 
     text.extend(pending.nodes.outage(plan).map(|outage| format!("outage   {outage}; requires --accept-outage\n")));
     text.extend(new_public_access(plan).iter().map(|opening| format!("opens    {opening}\n")));
-    if let Some(PreflightReport { problems, warnings, facts }) = &pending.preflight {
+    if let Some(report @ PreflightReport { problems, warnings, facts, .. }) = &pending.preflight {
         text.extend(problems.iter().map(|problem| format!("refused  {}\n         {}\n", problem.what, problem.fix)));
+        text.extend(preflight::general_advice(report).iter().map(|line| format!("         {line}\n")));
         text.extend(warnings.iter().map(|warning| format!("warning  {warning}\n")));
         if !is_short {
             text.extend(facts.iter().map(|fact| format!("checked  {fact}\n")));
@@ -184,6 +185,11 @@ pub(super) fn render(
         text.extend(failure::switch_engine_hints(AwsEngine::Sdk).map(|line| format!("manager  {line}\n")));
     }
 
+    text.push_str(&overview::render_introduction(
+        &target.network,
+        &connected.caller.account,
+        &pending.resources.observed,
+    ));
     text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
     text.push_str(&pending.state.render(is_short));
     if verdict(pending) != PlanVerdict::NoChanges {

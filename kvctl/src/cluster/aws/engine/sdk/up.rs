@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use infra::plan::{Plan, Risk};
+use infra::plan::{Plan, PlanStep, Risk};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
@@ -66,16 +66,23 @@ impl<'a> SdkEngine<'a> {
         Ok(Self { command, options, connected, began, steps_done: Cell::new(0), _lock: command.target.dir.lock()? })
     }
 
-    /// Applies and plans until the plan is empty, and returns it. Fails after [`MAX_ROUNDS`], or at too risky a plan.
+    /// Applies and plans until only the removal of policies is left, and returns that plan. Fails after [`MAX_ROUNDS`],
+    /// or at too risky a plan.
     async fn converge(&self, mut plan: Plan, boots: &BootMonitor<'_>) -> Result<Plan, CommandError> {
         let AwsCommand { session, target, .. } = self.command;
         // The operator confirmed only the first plan. `--yes` covers a disruptive follow-up, unless that plan was saved.
         let max_risk = if session.settings.yes && self.options.plan.is_none() { Risk::Disruptive } else { Risk::Safe };
 
+        let confirmed_removals: Vec<PlanStep> = plan.filtered(PlanStep::only_removes_policies).steps;
+        let is_postponed = |step: &PlanStep| confirmed_removals.iter().any(|removal| removal.action == step.action);
+
         for round in 1..=MAX_ROUNDS {
+            if plan.steps.iter().any(is_postponed) {
+                plan = plan.filtered(|step| !is_postponed(step));
+            }
             self.apply_once(&plan, boots).await?;
             plan = observe::until_settled(self.command, &self.connected, DURING_UP).await?;
-            if plan.is_empty() {
+            if plan.blockers.is_empty() && plan.steps.iter().all(is_postponed) {
                 return Ok(plan);
             }
             failure::refuse_blocked(&plan, AwsEngine::Sdk, DURING_UP)?;
@@ -142,8 +149,8 @@ impl StageEngine for SdkEngine<'_> {
             Ok::<_, CommandError>((stage, retired_data_removal))
         };
 
-        // Deleting a retired node may fail if its zone is down, and a failed step stops a plan. So all other changes
-        // are applied first.
+        // Deleting a retired node may fail if its zone is down, and use up the timeout. So all other changes are
+        // applied first.
         if !scope.retired.is_empty() {
             let (stage, _) = plan_stage().await?;
             let other_changes = stage.without_deletions();
@@ -191,7 +198,7 @@ impl Engine for SdkEngine<'_> {
         Ok(Some(plan.clone()))
     }
 
-    /// Applies what the stages of a node change have left of `plan`. The returned plan has notes, but no steps.
+    /// Applies what the stages of a node change have left of `plan`. The returned plan has notes and postponed steps.
     async fn apply(&self, plan: &Plan, stages: StagesOutcome, boots: &BootMonitor<'_>) -> Result<Plan, CommandError> {
         if stages == StagesOutcome::NotStaged {
             return self.converge(plan.clone(), boots).await;
@@ -211,6 +218,19 @@ impl Engine for SdkEngine<'_> {
         // After the stages no step may stop a node, and the empty scope allows none.
         StageScope::default().check_stopped_nodes(&remaining.stopped_nodes())?;
         self.converge(remaining, boots).await
+    }
+
+    async fn apply_postponed(&self, remaining: &Plan) -> Result<(), CommandError> {
+        if remaining.is_empty() {
+            return Ok(());
+        }
+
+        let hint =
+            "all other changes are complete; to keep a managed policy, add it to `node_policies` in cluster.yaml";
+        let applied = apply_plan(self.command, &self.connected, remaining, self.timeout(), UP_COMMAND).await;
+        let steps = applied.map_err(|error| error.hint(hint))?;
+        self.steps_done.update(|done| done + steps);
+        Ok(())
     }
 
     fn node_timeout(&self) -> Option<Duration> {

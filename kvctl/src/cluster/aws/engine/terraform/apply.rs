@@ -35,7 +35,7 @@ pub(crate) struct TerraformPlan {
     pub(super) repairs: Option<Plan>,
     /// See [`alarms::with_warm_up`]. A saved plan has none.
     pub(super) alarms: Option<Plan>,
-    /// See [`infra::terraform::find_replaced_by_hand`].
+    /// See [`infra::terraform::find_replaced_by_hand`] and [`super::exchanged_volumes`].
     pub(super) stale_addresses: Vec<String>,
     /// The nodes whose instances the plan replaces.
     pub(super) outdated: Vec<NodeName>,
@@ -90,8 +90,11 @@ pub(super) async fn run(
         }
     }
 
-    let planned =
-        if needs_new_plan { &Box::pin(plan_again(driver, &plan.file, &plan.outdated)).await? } else { &plan.file };
+    let planned = if needs_new_plan {
+        &Box::pin(plan_again(driver, &plan.file, &plan.outdated, &plan.stale_addresses)).await?
+    } else {
+        &plan.file
+    };
 
     apply_retrying_late_tag(command, driver, planned, plan.is_saved).await
 }
@@ -123,7 +126,7 @@ async fn apply_retrying_late_tag(
     driver.session.ui.note(format!("{explanation}; trying again"));
     clock::sleep(TAG_PROPAGATION.div_f64(driver.session.settings.aws.haste)).await;
     let no_replacements = &[];
-    let rest = Box::pin(plan_again(driver, planned, no_replacements)).await?;
+    let rest = Box::pin(plan_again(driver, planned, no_replacements, &[])).await?;
     driver.apply(command.transaction, "apply", &rest, |_error| ()).await
 }
 
@@ -164,11 +167,13 @@ fn is_late_tag(error: &Error) -> bool {
     errors.peek().is_some() && errors.all(is_denied_revocation)
 }
 
-/// Makes a new plan that replaces the instances of `outdated`. Fails if it goes beyond the `confirmed` one.
+/// Makes a new plan that replaces the instances of `outdated`. Fails if it goes beyond the `confirmed` one, except
+/// to import `stale_addresses`.
 async fn plan_again(
     driver: &TerraformDriver<'_>,
     confirmed: &TerraformPlanFile,
     outdated: &[NodeName],
+    stale_addresses: &[String],
 ) -> Result<TerraformPlanFile, CommandError> {
     let observed = observe::read_resources(driver.target, &driver.connected, AFTER_CHANGES).await?;
     let (planned, _) = driver.plan_desired(&observed, outdated, StateSource::Bucket).await?;
@@ -180,6 +185,7 @@ async fn plan_again(
             change.kind == DEFAULT_GROUP_TYPE || matches!(change.deed, ChangeAction::Update | ChangeAction::Import);
         let mut shown = confirmed.changes.changes.iter().filter(|earlier| earlier.address == change.address);
         shown.any(|earlier| earlier.deed == change.deed || is_harmless)
+            || (is_harmless && stale_addresses.contains(&change.address))
     };
     if let Some(change) = planned.changes.changes.iter().find(|change| !is_confirmed(change)) {
         let message = format!("{} has changed since the plan was shown", change.address);

@@ -1,5 +1,5 @@
-//! `terraform destroy` and `cluster down --engine terraform`. Terraform destroys the resources in its state, and kvctl
-//! deletes the cluster's remaining ones.
+//! Terraform's part of `cluster down`: it destroys the resources in its state, and leaves the cluster's remaining ones
+//! to kvctl.
 //!
 //! Data volumes are first removed from the state, because Terraform would snapshot and delete them. Without
 //! `--delete-data` they are kept for the next `up`. The bucket is removed from the state too and left to kvctl: an
@@ -7,28 +7,26 @@
 //! validation record leaves the state and stays. A second call resumes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use infra::observed::{ObservedCluster, ObservedResource};
-use infra::plan::{Plan, PlanNote, StepAction};
+use infra::observed::ObservedResource;
+use infra::plan::{PlanNote, StepAction};
 use infra::provider::aws::StateBucketStatus;
 use infra::resource::Kind;
-use infra::terraform::{TERRAFORM, TerraformChanges};
-use kvnode_runtime::clock;
+use infra::terraform::TerraformChanges;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::driver::{BinaryUse, StateSource, TerraformDriver, TerraformSetup};
 use super::{failure, output, validation_record};
-use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
-use crate::cluster::aws::resources::apply::apply_plan;
+use crate::cluster::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
 use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::remains::Remains;
 use crate::cluster::aws::resources::{kept_bucket, short_plan};
-use crate::cluster::aws::safeguards::alerts;
 use crate::cluster::aws::state::{AwsCommand, Transaction};
 use crate::cluster::options::DownOptions;
-use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::terraform::{PlanMode, TerraformPlanFile};
@@ -40,8 +38,6 @@ const DETACHED_PREFIXES: [&str; 2] = ["module.nodes.aws_ebs_volume.data[", "modu
 const COMMAND: &str = "kvctl cluster down --engine terraform";
 /// The stage for errors that occur after the first change.
 const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
-/// Maximum number of cleanup plans per run. Later rounds delete resources that became visible in the meantime.
-const MAX_ROUNDS: u32 = 3;
 
 #[derive(Serialize)]
 struct TerraformDownReport<'a> {
@@ -59,7 +55,10 @@ struct TerraformDownReport<'a> {
 }
 
 /// The planned deletions of both Terraform and kvctl.
-struct DestroyPlan {
+pub(crate) struct DestroyPlan {
+    cluster: String,
+    /// The bucket of Terraform's state, if it exists.
+    state_bucket: Option<String>,
     /// The resources that Terraform destroys, without the volumes and the bucket.
     changes: TerraformChanges,
     /// Addresses to remove from Terraform's state first.
@@ -71,16 +70,16 @@ struct DestroyPlan {
     kept_topic: Option<PlanNote>,
 }
 
-impl DestroyPlan {
-    fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.leftovers.is_empty()
-    }
-
+impl RemovalProposal for DestroyPlan {
     fn count(&self) -> usize {
         self.changes.changes.len() + self.leftovers.len()
     }
 
-    fn render(&self, cluster: &str, is_short: bool) -> String {
+    fn state_bucket(&self) -> Option<String> {
+        self.state_bucket.clone()
+    }
+
+    fn render(&self, is_short: bool) -> String {
         let mut text = if is_short { output::render_short_deletions(&self.changes) } else { self.changes.listing() };
         for (name, why) in &self.leftovers {
             text.push_str(&format!("  delete   {name}  ({why})\n"));
@@ -92,96 +91,96 @@ impl DestroyPlan {
             text.push_str(&format!("  keep     {}  ({})\n", note.name, note.text));
         }
 
-        let verdict = format!("DOWN  {cluster}: {} to destroy", self.count());
+        let verdict = format!("DOWN  {}: {} to destroy", self.cluster, self.count());
         let text = if is_short { short_plan::with_verdict(&verdict, &text) } else { format!("{verdict}\n{text}") };
         text.trim_end().to_owned()
     }
-}
 
-/// Takes down a cluster that Terraform manages.
-pub(crate) async fn run(command: AwsCommand<'_>, options: &DownOptions) -> Result<Exit, CommandError> {
-    let AwsCommand { session, target, transaction } = command;
-    let terraform = options.tools.terraform.as_deref();
-    let setup = TerraformSetup { terraform, kvnode: BinaryUse::None, timeout: options.timeout };
-    let driver = TerraformDriver::begin(session, target, setup).await?;
+    fn print_plan(&self, session: &Session, remains: &Remains) -> Result<(), CommandError> {
+        let bucket_names: Vec<_> = self.kept_buckets.iter().map(|bucket| &bucket.name).collect();
+        let document = serde_json::json!({
+            "cluster": self.cluster,
+            "engine": "terraform",
+            "changes": self.changes.changes,
+            "left_over": self.leftovers.iter().map(|(name, _)| name).collect::<Vec<_>>(),
+            "kept": self.kept_volumes,
+            "kept_bucket": bucket_names.first(),
+            "kept_buckets": bucket_names,
+        });
 
-    let removal = plan_removal(&driver, options.delete_data, CommandStage::Untouched).await?;
-    let has_state_bucket = driver.bucket_status().await? != StateBucketStatus::Absent;
-    let destroy_plan = plan_destroy(&driver, &removal, options.delete_data, has_state_bucket).await?;
-
-    let keeps_bucket = !destroy_plan.kept_buckets.is_empty();
-    let mut remains = Remains::find(transaction, &removal.observed, options.delete_data, keeps_bucket).await;
-    if has_state_bucket {
-        remains.state_buckets.push(driver.bucket.name.clone());
-    }
-    if options.dry_run {
-        return print_plan(session, target, &destroy_plan, &remains);
-    }
-
-    if !destroy_plan.is_empty() {
-        session.ui.note(destroy_plan.render(target.name.as_str(), session.ui.is_short(Stream::Stderr)));
-        let question = format!("This deletes {} resources of cluster {}", destroy_plan.count(), target.name);
-        session.ui.confirm(&question, target.name.as_str())?;
-        if has_state_bucket {
-            destroy(transaction, &driver, &destroy_plan).await?;
+        let is_short = session.ui.is_short(Stream::Stdout);
+        let mut text = self.render(is_short) + &remains.render();
+        if is_short && self.count() > 0 {
+            text.push_str(&short_plan::applying_command());
         }
+        print_result(session, &document, |ui| ui.text(text))
     }
 
-    let kept_buckets = delete_leftovers(command, &driver, options.delete_data, &destroy_plan).await?;
-    // If there was nothing to delete, the cluster's lock in AWS has not been taken yet, so each cleanup asks for it.
-    for bucket in &kept_buckets {
-        transaction.lock_for_cleanup(options.delete_data).await?;
-        kept_bucket::delete_managed_contents(session, target, &driver.connected, bucket, AFTER_CHANGES).await?;
+    fn print_report(&self, session: &Session, summary: DownSummary<'_>) -> Result<(), CommandError> {
+        let DownSummary { target, kept, remains, data_deleted, seconds, .. } = summary;
+        let kept_buckets: Vec<String> = kept.kept_buckets.iter().map(|bucket| bucket.name.clone()).collect();
+        let document = TerraformDownReport {
+            cluster: &self.cluster,
+            engine: "terraform",
+            deleted: self.count(),
+            kept: kept_volumes(&kept, data_deleted),
+            kept_bucket: kept_buckets.first().cloned(),
+            kept_buckets,
+            kept_topic: kept.kept_topic.map(|topic| topic.name),
+            remains,
+            data_deleted,
+            seconds,
+        };
+        print_result(session, &document, |ui| ui.outcome(render_report(&document, &target.state_entry.label)))
     }
-    if options.delete_data {
-        transaction.lock_for_cleanup(options.delete_data).await?;
-        if has_state_bucket {
-            delete_remote_state(&driver).await?;
-        }
-    }
-
-    let document = TerraformDownReport {
-        cluster: target.name.as_str(),
-        engine: "terraform",
-        deleted: destroy_plan.count(),
-        kept: destroy_plan.kept_volumes.clone(),
-        kept_bucket: kept_buckets.first().cloned(),
-        kept_topic: destroy_plan.kept_topic.as_ref().map(|topic| topic.name.clone()),
-        kept_buckets,
-        remains,
-        data_deleted: options.delete_data,
-        seconds: clock::monotonic_now().duration_since(driver.began).as_secs_f64(),
-    };
-    // The driver holds the lock of the cluster's directory, which `delete_state` takes itself.
-    drop(driver);
-    if options.delete_data {
-        Box::pin(transaction.delete_state()).await?;
-    }
-    print_report(session, &document, &target.state_entry.label)
 }
 
-/// The SDK's plan to delete the whole cluster. `observed` and `plan` omit the kept buckets and topic.
-struct ClusterRemoval {
-    observed: ObservedCluster,
-    plan: Plan,
-    kept_buckets: Vec<PlanNote>,
-    kept_topic: Option<PlanNote>,
-}
-
-/// Observes the cluster and plans its removal. Fails if the plan is blocked.
-async fn plan_removal(
-    driver: &TerraformDriver<'_>,
+pub(crate) struct TerraformRemoval<'a> {
+    transaction: &'a Transaction,
+    driver: TerraformDriver<'a>,
     delete_data: bool,
-    stage: CommandStage,
-) -> Result<ClusterRemoval, CommandError> {
-    let TerraformDriver { target, connected, .. } = driver;
-    let mut observed = driver.observe(stage).await?.observed;
-    let kept_buckets = kept_bucket::exclude(target, connected, &mut observed, delete_data, stage).await?;
-    let kept_topic = alerts::keep_topic(target, connected, &mut observed, delete_data, stage).await?;
-    let keep_data = !delete_data;
-    let plan = Plan::removal_as(TERRAFORM, &observed, keep_data);
-    aws_failure::refuse_blocked(&plan, AwsEngine::Terraform, stage)?;
-    Ok(ClusterRemoval { observed, plan, kept_buckets, kept_topic })
+}
+
+impl<'a> TerraformRemoval<'a> {
+    pub(crate) async fn open(command: AwsCommand<'a>, options: &DownOptions) -> Result<Self, CommandError> {
+        let terraform = options.tools.terraform.as_deref();
+        let setup = TerraformSetup { terraform, kvnode: BinaryUse::None, timeout: options.timeout };
+        let driver = TerraformDriver::begin(command.session, command.target, setup).await?;
+        Ok(Self { transaction: command.transaction, driver, delete_data: options.delete_data })
+    }
+}
+
+impl RemovalEngine for TerraformRemoval<'_> {
+    type Proposal = DestroyPlan;
+
+    const COMMAND: &'static str = COMMAND;
+
+    fn connection(&self) -> &AwsConnection {
+        &self.driver.connected
+    }
+
+    fn time_left(&self) -> Duration {
+        self.driver.time_left()
+    }
+
+    async fn propose(&self, removal: &ClusterRemoval) -> Result<DestroyPlan, CommandError> {
+        // Terraform's plan is slow and would not show the blockers.
+        aws_failure::refuse_blocked(&removal.plan, self.connection().engine, CommandStage::Untouched)?;
+        let has_state_bucket = self.driver.bucket_status().await? != StateBucketStatus::Absent;
+        plan_destroy(&self.driver, removal, self.delete_data, has_state_bucket).await
+    }
+
+    async fn destroy(&self, plan: &DestroyPlan, removal: ClusterRemoval) -> Result<ClusterRemoval, CommandError> {
+        if plan.count() == 0 || plan.state_bucket.is_none() {
+            return Ok(removal);
+        }
+        Box::pin(destroy(self.transaction, &self.driver, plan)).await?;
+        ClusterRemoval::plan(self.driver.target, self.connection(), self.delete_data, AFTER_CHANGES).await
+    }
+
+    async fn delete_own_state(&self, plan: &DestroyPlan) -> Result<(), CommandError> {
+        if plan.state_bucket.is_some() { Box::pin(delete_remote_state(&self.driver)).await } else { Ok(()) }
+    }
 }
 
 /// Divides `removal` into what Terraform destroys and what kvctl deletes. Without a state bucket, kvctl deletes it all.
@@ -221,11 +220,26 @@ async fn plan_destroy(
         }
     }
 
-    let own_volumes = removal.observed.of(Kind::Volume).filter(|found| is_own(found));
-    let mut kept_volumes = if delete_data { Vec::new() } else { own_volumes.map(|found| found.name.clone()).collect() };
-    kept_volumes.sort();
-    let (kept_buckets, kept_topic) = (removal.kept_buckets.clone(), removal.kept_topic.clone());
-    Ok(DestroyPlan { changes, detached, leftovers, kept_volumes, kept_buckets, kept_topic })
+    Ok(DestroyPlan {
+        cluster: removal.observed.cluster.clone(),
+        state_bucket: has_state_bucket.then(|| driver.bucket.name.clone()),
+        changes,
+        detached,
+        leftovers,
+        kept_volumes: kept_volumes(removal, delete_data),
+        kept_buckets: removal.kept_buckets.clone(),
+        kept_topic: removal.kept_topic.clone(),
+    })
+}
+
+/// Returns the sorted names of the data volumes that stay.
+fn kept_volumes(removal: &ClusterRemoval, delete_data: bool) -> Vec<String> {
+    if delete_data {
+        return Vec::new();
+    }
+    let mut names: Vec<String> = removal.observed.of(Kind::Volume).map(|found| found.name.clone()).collect();
+    names.sort();
+    names
 }
 
 /// Returns the AWS ids and ARNs of the resources that a plan destroys.
@@ -259,29 +273,6 @@ async fn destroy(
     if planned.changes.is_empty() { Ok(()) } else { driver.apply(transaction, "destroy", &planned, |_error| ()).await }
 }
 
-/// Deletes the resources that Terraform has left. This needs no second prompt, because each was either shown to the
-/// operator or is part of one that was.
-///
-/// Returns the names of the buckets that are kept.
-async fn delete_leftovers(
-    command: AwsCommand<'_>,
-    driver: &TerraformDriver<'_>,
-    delete_data: bool,
-    destroy_plan: &DestroyPlan,
-) -> Result<Vec<String>, CommandError> {
-    let target = driver.target;
-    for _ in 0..MAX_ROUNDS {
-        let ClusterRemoval { plan, kept_buckets, .. } = plan_removal(driver, delete_data, AFTER_CHANGES).await?;
-        if plan.is_empty() {
-            return Ok(kept_buckets.into_iter().map(|bucket| bucket.name).collect());
-        }
-        apply_plan(command, &driver.connected, &plan, driver.time_left(), COMMAND).await?;
-    }
-    let planned = destroy_plan.count();
-    let message = format!("some resources of cluster {} still exist ({planned} were to be destroyed)", target.name);
-    Err(CommandError::new(Exit::Partial, message).hint(format!("to continue: {COMMAND}")))
-}
-
 /// Deletes all versions of the cluster's Terraform state, because old ones hold the load balancer's key.
 async fn delete_remote_state(driver: &TerraformDriver<'_>) -> Result<(), CommandError> {
     if let Some(lock) = driver.state_lock().await? {
@@ -292,34 +283,7 @@ async fn delete_remote_state(driver: &TerraformDriver<'_>) -> Result<(), Command
     cleared.map_err(|failure| aws_failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))
 }
 
-/// Prints a dry run. The exit code is `Findings` if there is something to delete.
-fn print_plan(
-    session: &Session,
-    target: &AwsTarget,
-    destroy_plan: &DestroyPlan,
-    remains: &Remains,
-) -> Result<Exit, CommandError> {
-    let bucket_names: Vec<_> = destroy_plan.kept_buckets.iter().map(|bucket| &bucket.name).collect();
-    let document = serde_json::json!({
-        "cluster": target.name.as_str(),
-        "engine": "terraform",
-        "changes": destroy_plan.changes.changes,
-        "left_over": destroy_plan.leftovers.iter().map(|(name, _)| name).collect::<Vec<_>>(),
-        "kept": destroy_plan.kept_volumes,
-        "kept_bucket": bucket_names.first(),
-        "kept_buckets": bucket_names,
-    });
-
-    let is_short = session.ui.is_short(Stream::Stdout);
-    let mut text = destroy_plan.render(target.name.as_str(), is_short) + &remains.render();
-    if is_short && !destroy_plan.is_empty() {
-        text.push_str(&short_plan::applying_command());
-    }
-    print_result(session, &document, |ui| ui.text(text))?;
-    Ok(if destroy_plan.is_empty() { Exit::Ok } else { Exit::Findings })
-}
-
-fn print_report(session: &Session, document: &TerraformDownReport<'_>, label: &str) -> Result<Exit, CommandError> {
+fn render_report(document: &TerraformDownReport<'_>, label: &str) -> String {
     let TerraformDownReport { cluster, deleted, kept, seconds, .. } = document;
     let mut text = match deleted {
         0 => format!("Cluster {cluster}: nothing to delete."),
@@ -332,7 +296,5 @@ fn print_report(session: &Session, document: &TerraformDownReport<'_>, label: &s
     }
     text.extend(document.kept_buckets.iter().map(|bucket| kept_bucket::render_report(bucket)));
     text.extend(document.kept_topic.iter().map(|name| format!("\n  kept      1 topic: {name}")));
-    text.push_str(&document.remains.render());
-    print_result(session, document, |ui| ui.outcome(text))?;
-    Ok(Exit::Ok)
+    text + &document.remains.render()
 }

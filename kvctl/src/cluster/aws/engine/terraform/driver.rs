@@ -14,7 +14,7 @@ use kvnode_runtime::clock;
 
 use super::progress::TerraformDisplay;
 use super::variables::{self, MissingSecrets};
-use super::{balancer_key, failure, state_file, validation_record};
+use super::{balancer_key, exchanged_volumes, failure, state_file, validation_record};
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
@@ -28,6 +28,8 @@ use crate::state::{ClusterDir, ClusterLock};
 
 /// The Terraform workspace's directory, relative to the cluster's directory.
 const WORKSPACE_DIR: &str = "terraform";
+/// The file in which Terraform leaves a state that it cannot upload.
+const UNSAVED_STATE_FILE: &str = "errored.tfstate";
 
 /// The default timeout. Load balancers, gateways and their network interfaces take minutes.
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
@@ -269,7 +271,10 @@ impl<'a> TerraformDriver<'a> {
             self.workspace.plan_changes(PlanMode::Everything, &replaced, control).await
         });
         let file = planning.await?;
-        let stale_addresses = infra::terraform::find_replaced_by_hand(&compared, &file.changes);
+
+        let mut stale_addresses = infra::terraform::find_replaced_by_hand(&compared, &file.changes);
+        let all_existing = infra::terraform::find_orphans(&compared, &[]);
+        stale_addresses.extend(exchanged_volumes::find(&all_existing, &file.json));
         Ok((file, stale_addresses))
     }
 
@@ -307,10 +312,22 @@ impl<'a> TerraformDriver<'a> {
         transaction.checkpoint().await?;
         self.session.interruption.end_orderly();
         let total = planned.changes.steps();
-        self.with_progress(operation, total, async |control| {
+        let applying = self.with_progress(operation, total, async |control| {
             self.workspace.apply(&planned.file, control).await.inspect_err(on_error)
-        })
-        .await
+        });
+        applying.await.inspect_err(|_| self.warn_of_unsaved_state())
+    }
+
+    /// This is a warning and no hint, because the error of an expired lock takes the place of Terraform's.
+    fn warn_of_unsaved_state(&self) {
+        let path = self.workspace.folder().join(UNSAVED_STATE_FILE);
+        if path.exists() {
+            self.session.ui.warn(format!(
+                "warning: Terraform could not save a state in S3, and has left it in {}\n         the next run finds \
+                 the resources without it; delete the file afterwards, because it holds secrets",
+                path.display()
+            ));
+        }
     }
 
     /// Makes this stage neither create nor destroy the instances and volumes of `nodes`. A later run imports them again

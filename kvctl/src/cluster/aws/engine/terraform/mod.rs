@@ -10,6 +10,7 @@ mod balancer_key;
 pub(crate) mod bootstrap;
 pub(crate) mod down;
 pub(crate) mod driver;
+mod exchanged_volumes;
 mod failure;
 mod output;
 pub(crate) mod plan;

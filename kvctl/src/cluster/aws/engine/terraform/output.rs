@@ -101,6 +101,11 @@ pub(super) fn render_plan(
         format!("{headline}\n{summary}{bucket}{repairs}{}", changes.listing())
     };
 
+    text.push_str(&overview::render_introduction(
+        &driver.target.network,
+        driver.account(),
+        &pending.resources.observed,
+    ));
     text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
     text.push_str(&pending.state.render(is_short));
     if !changes.is_empty() {

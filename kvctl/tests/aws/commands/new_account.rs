@@ -1,0 +1,93 @@
+//! A user's first plan: what it says, and whether its advice and the example work in a small account.
+
+use serde_json::json;
+
+use super::references::write_spec;
+use super::run_expecting_refusal;
+use crate::harness::AwsTestBed;
+
+const PLAN: &str = "cluster plan -f cluster.yaml";
+const UP: &str = "cluster up -f cluster.yaml --yes";
+const EXAMPLE: &str = include_str!("../../../../docs/examples/aws-new-account.yaml");
+
+#[test]
+fn example_fits_a_new_account_at_its_stated_price() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    bed.client().configure(&json!({ "quota_processors": 5, "free_plan": true }));
+    std::fs::write(bed.file("cluster.yaml"), EXAMPLE).expect("written");
+
+    let run = bed.kvctl(UP);
+
+    let (_, cost) = run.exits(0).stderr.split_once("cost     ").expect("a cost");
+    let (price, _) = cost.split_once(" (").expect("a date");
+    assert!(EXAMPLE.contains(price), "{run}");
+    for fact in ["123456789012, region us-east-1: 2 nodes of type t3.small", "the whole internet can reach"] {
+        assert!(run.stderr.contains(fact), "{run}");
+    }
+}
+
+#[test]
+fn settings_that_a_refusal_prints_pass_the_preflight() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    for (region, vcpus, addresses) in [
+        ("us-east-1", 5, 5),
+        ("us-east-1", 64, 1),
+        ("us-west-1", 64, 5),
+        ("ap-northeast-1", 64, 0),
+        ("eu-south-2", 64, 5),
+    ] {
+        bed.delete_state();
+        bed.client().configure(&json!({ "quota_processors": vcpus, "quota_addresses": addresses }));
+        write_spec(&bed, &format!("region: {region}\n"));
+
+        let refused = run_expecting_refusal(&bed, UP, Vec::new(), 13, &["fit the account:", "--skip-preflight"]);
+
+        let advice = refused.stderr.lines().skip_while(|line| !line.ends_with("fit the account:")).skip(1);
+        let settings: Vec<&str> = advice.take_while(|line| !line.contains("--skip-preflight")).map(str::trim).collect();
+        write_spec(&bed, &format!("region: {region}\n{}\n", settings.join("\n")));
+        bed.kvctl(PLAN).exits(10);
+    }
+}
+
+#[test]
+fn block_public_access_is_reported_for_the_traffic_that_it_drops() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    bed.enforce_printed_policy("");
+    for (mode, keys, expected) in [
+        ("off", "", [false, false]),
+        ("block-ingress", "", [true, false]),
+        ("block-bidirectional", "", [true, true]),
+        ("block-bidirectional", "load_balancer: internal\n", [false, true]),
+    ] {
+        bed.client().configure(&json!({ "block_public_access": mode }));
+        write_spec(&bed, keys);
+
+        let run = bed.kvctl(PLAN);
+
+        let ways_out = ["or set `load_balancer: internal`", "or set `nat: none`"];
+        assert_eq!(ways_out.map(|text| run.exits(10).stdout.contains(text)), expected, "{mode} {keys}");
+    }
+}
+
+#[test]
+fn shared_vpc_uses_no_quota_and_does_not_show_the_accounts_setting() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let client = bed.client();
+    let vpc = |filter, value| {
+        client.ec2("DescribeVpcs", &[("Filter.1.Name", filter), ("Filter.1.Value.1", value)]).value("vpcId")
+    };
+    client.configure(&json!({
+        "quota_vpcs": 2,
+        "shared_vpc": vpc("is-default", "true"),
+        "block_public_access": "block-ingress",
+        "public_access_exclusions": [vpc("tag:Name", "shop")],
+    }));
+    write_spec(&bed, "");
+    bed.enforce_policy_parts(crate::harness::ALL_POLICY_PARTS, "");
+
+    let run = bed.kvctl(PLAN);
+
+    for text in ["needs 1 VPC (quota 2, used 1)", "no client can reach the load balancer"] {
+        assert!(run.exits(10).stdout.contains(text), "{run}");
+    }
+}

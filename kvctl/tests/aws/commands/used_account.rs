@@ -1,0 +1,160 @@
+//! What others do to a running cluster: they restore snapshots, attach policies, add endpoints and deregister images.
+
+use serde_json::json;
+
+use super::references::write_spec;
+use super::{assert_refusal, reject_rule};
+use crate::client::EmulatorClient;
+use crate::harness::{AwsTestBed, DOWN, KvctlRun};
+
+const UP: &str = "cluster up -f cluster.yaml --yes";
+const ONE_NODE: &str = "zones: [us-east-1a]\nreplicas: 1\naccept_zone_outage: true\n";
+
+/// Restores a snapshot of a volume in us-east-1a with all its tags, and returns the id of the copy.
+fn restore_copy(client: EmulatorClient, volume: &str) -> String {
+    let snapshot = client.ec2("CreateSnapshot", &[("VolumeId", volume)]).value("snapshotId");
+    let request = [("SnapshotId", snapshot.as_str()), ("AvailabilityZone", "us-east-1a"), ("VolumeType", "gp3")];
+    let copy = client.ec2("CreateVolume", &request).value("volumeId");
+
+    let described = client.ec2("DescribeVolumes", &[("VolumeId.1", volume)]).xml();
+    for tag in described.list("volumeSet")[0].list("tagSet") {
+        let request =
+            [("ResourceId.1", copy.as_str()), ("Tag.1.Key", tag.text_at("key")), ("Tag.1.Value", tag.text_at("value"))];
+        client.ec2("CreateTags", &request).xml();
+    }
+    copy
+}
+
+fn remove_tag(client: EmulatorClient, id: &str, key: &str) {
+    client.ec2("DeleteTags", &[("ResourceId.1", id), ("Tag.1.Key", key)]).xml();
+}
+
+fn attached_volume(client: EmulatorClient) -> String {
+    let filter = [("Filter.1.Name", "attachment.device"), ("Filter.1.Value.1", "/dev/sdf")];
+    client.ec2("DescribeVolumes", &filter).value("volumeId")
+}
+
+fn terminate_a1(bed: &AwsTestBed) {
+    bed.client().ec2("TerminateInstances", &[("InstanceId.1", bed.inventory().id("kvstore-dev-node-a1"))]).xml();
+    crate::conformance::wait_until("its volume is free", || {
+        bed.inventory().of_kind("volume").iter().all(|line| !line.contains("vol-a1") || line.ends_with("in []"))
+    });
+}
+
+/// Checks that a node gets a copy of its volume only if the operator chooses it.
+pub(crate) fn check_restored_copies(bed: &AwsTestBed, engine: &str, kvctl: impl Fn(&str) -> KvctlRun) {
+    let client = bed.client();
+    let up = format!("{UP} --engine {engine}");
+    write_spec(bed, ONE_NODE);
+    kvctl(&up).exits(0);
+    let original = attached_volume(client);
+    let copies = [(); 2].map(|()| restore_copy(client, &original));
+
+    // The copies fit the specification better, and this machine knows only the state in AWS.
+    remove_tag(client, &original, "Project");
+    kvctl("cluster down --yes").exits(0);
+    bed.delete_state();
+    kvctl(&up).exits(0);
+    assert_eq!(attached_volume(client), original);
+
+    terminate_a1(bed);
+    remove_tag(client, &original, "kvstore:role");
+    bed.proxy.reset(Vec::new(), 0);
+    assert_refusal(bed, &kvctl(&up), 13, &[&copies[0], &copies[1], "remove the tag kvstore:role"]);
+    let verified = kvctl("verify tags");
+    assert!(verified.exits(10).stdout.contains("either may hold the data"), "{verified}");
+
+    remove_tag(client, &copies[0], "kvstore:role");
+    let run = kvctl(&up);
+    assert!(run.exits(0).stderr.contains(&format!("instead of {original}")), "{run}");
+    assert_eq!(attached_volume(client), copies[1]);
+}
+
+#[test]
+fn copy_of_a_volume_is_used_only_on_request() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    check_restored_copies(&bed, "sdk", |line| bed.kvctl(line));
+}
+
+#[test]
+fn repair_outlasts_a_growing_volume_and_a_policy_that_cannot_be_detached() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, ONE_NODE);
+    bed.kvctl(UP).exits(0);
+    let policy = [
+        ("RoleName", "kvstore-dev-role-nodes-us-east-1"),
+        ("PolicyArn", "arn:aws:iam::aws:policy/AmazonSSMManagedInstanceCore"),
+    ];
+    bed.client().iam("AttachRolePolicy", &policy).xml();
+    terminate_a1(&bed);
+    write_spec(&bed, &format!("{ONE_NODE}volume_gib: 700\n"));
+    bed.enforce_policy_parts("read-only operate secrets", "-f cluster.yaml");
+
+    let run = bed.kvctl_with(UP, Vec::new(), 0);
+
+    assert!(run.exits(15).stderr.contains("all other changes are complete"), "{run}");
+    let volume = "volume kvstore-dev-vol-a1 us-east-1a 700 gp3 encrypted=true in [kvstore-dev-node-a1 as /dev/sdf]";
+    assert_eq!(bed.inventory().of_kind("volume"), [volume]);
+    assert_eq!(bed.proxy.changes().iter().filter(|call| call.action == "ModifyVolume").count(), 1);
+
+    bed.client().configure(&json!({ "policies": {} }));
+    bed.kvctl(UP).exits(0);
+    bed.kvctl("cluster plan").exits(0);
+}
+
+/// Checks a cluster with a tag that the organisation demands and an image that it deregisters, and a `down` that fails.
+pub(crate) fn check_deregistered_image(bed: &AwsTestBed, engine: &str, kvctl: impl Fn(&str) -> KvctlRun) {
+    let image = crate::conformance::image_id(bed.client());
+    let keys = format!("{ONE_NODE}image: {image}\ntags: {{CostCenter: shop}}\n");
+    bed.client().configure(&json!({ "required_tags": ["CostCenter", "Project"] }));
+    write_spec(bed, &keys);
+    kvctl(&format!("{UP} --engine {engine}")).exits(0);
+
+    bed.client().ec2("DeregisterImage", &[("ImageId", &image)]).xml();
+    kvctl("cluster plan").exits(0);
+    write_spec(bed, &format!("{keys}volume_gib: 700\n"));
+    kvctl(UP).exits(0);
+
+    bed.proxy.reset(vec![reject_rule("DeleteNatGateway", 403, "UnauthorizedOperation", "denied")], 0);
+    let failed = kvctl(DOWN);
+    for text in ["running  1 elastic ip, 1 nat gateway", "USD an hour"] {
+        assert!(failed.exits(15).stderr.contains(text), "{failed}");
+    }
+
+    bed.proxy.reset(Vec::new(), 0);
+    kvctl(DOWN).exits(0);
+    assert_eq!(bed.inventory().of_kind("vpc"), [""; 0]);
+}
+
+#[test]
+fn deregistered_image_blocks_nothing_and_a_failed_down_names_its_cost() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    check_deregistered_image(&bed, "sdk", |line| bed.kvctl(line));
+}
+
+#[test]
+fn foreign_endpoint_keeps_only_free_resources() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, ONE_NODE);
+    bed.kvctl(UP).exits(0);
+    let before = bed.inventory();
+    let vpc = ("VpcId", before.id("kvstore-dev-vpc"));
+    let group = bed.client().ec2("CreateSecurityGroup", &[vpc, ("GroupName", "guard"), ("GroupDescription", "guard")]);
+    let endpoint = [
+        vpc,
+        ("VpcEndpointType", "Interface"),
+        ("ServiceName", "com.amazonaws.us-east-1.guardduty-data"),
+        ("SubnetId.1", before.id("kvstore-dev-subnet-private-us-east-1a")),
+        ("SecurityGroupId.1", &group.value("groupId")),
+    ];
+    bed.client().ec2("CreateVpcEndpoint", &endpoint).xml();
+
+    // The subnet's deletion is retried for ten minutes, and the faster clock must not reach the command's timeout.
+    let mut down = bed.command(&format!("{DOWN} --timeout 10h"));
+    down.env("KVCTL_AWS_HASTE", "60");
+    let run = bed.run_to_completion(down);
+
+    assert!(run.exits(12).stderr.contains("running  nothing that is billed"), "{run}");
+    let after = bed.inventory();
+    assert_eq!(["nat", "eip", "instance", "subnet"].map(|kind| after.of_kind(kind).len()), [0, 0, 0, 1], "{run}");
+}
