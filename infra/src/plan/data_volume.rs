@@ -1,4 +1,4 @@
-//! Tells a node's data volume from copies of it.
+//! Distinguishes a node's data volume from copies of it.
 //!
 //! A restored snapshot can have the tags, size and zone of the original, but holds old data. So none of those counts:
 //! only an attachment to the node or the recorded id does.

@@ -23,7 +23,7 @@ pub struct Volume {
     /// ARN of the KMS key; `None` if any key is acceptable or the key is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kms_key: Option<String>,
-    /// For a desired volume, the id of the one that its node last used. It tells the original from its copies.
+    /// For a desired volume, the id of the one that its node last used. It identifies the original among copies.
     #[doc(hidden)]
     #[serde(skip)]
     pub recorded_id: Option<String>,

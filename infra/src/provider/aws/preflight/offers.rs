@@ -8,7 +8,7 @@ use super::availability::zones_offering_instance_type;
 use super::vcpus;
 use crate::provider::aws::client::clients::AwsClients;
 
-/// What the account may launch of one instance type.
+/// The zones and the quota that the account has for one instance type.
 #[derive(Debug)]
 pub struct TypeOffer {
     pub instance_type: String,

@@ -1,6 +1,6 @@
 //! Records the id of each node's data volume in the cluster's state.
 //!
-//! While a node has no instance, only this record tells its volume from a restored snapshot with the same tags. `up` and
+//! While a node has no instance, only this record distinguishes its volume from a copy with the same tags. `up` and
 //! `down` therefore write it before they terminate anything.
 
 use infra::plan::Plan;
