@@ -19,12 +19,16 @@ from scenario import Cluster
 POLICY_PARTS = [f"--part {part}" for part in ["read-only", "operate", "secrets", "network", "setup"]]
 
 
+def control_emulator(path: str, body: dict[str, object]) -> None:
+    url = f"{os.environ['AWS_ENDPOINT_URL']}/strict/{path}"
+    urllib.request.urlopen(url, json.dumps(body).encode(), timeout=60).close()
+
+
 def enforce_policy(cluster: Cluster, *variants: str) -> None:
     """Limits the operator to the policies that this cluster's kvctl prints with each of these options."""
     printed = (cluster.run("aws", "policy", "-f", "cluster.yaml", "--shared", *one.split()) for one in variants)
     policy = {"Statement": [statement for text in printed for statement in json.loads(text)["Statement"]]}
-    settings = json.dumps({"policies": {"operator": policy}}).encode()
-    urllib.request.urlopen(f"{os.environ['AWS_ENDPOINT_URL']}/strict/settings", settings, timeout=60).close()
+    control_emulator("settings", {"policies": {"operator": policy}})
 
 
 def assert_nodes_run(cluster: Cluster, kvnode: Path) -> None:
@@ -80,6 +84,8 @@ def main() -> None:
     engine, previous, current = sys.argv[1], Path(sys.argv[2]), Path(sys.argv[3])
     old = Cluster(previous / "kvctl", previous / "kvnode", engine, "kvtest", "us-east-1", Path.cwd())
     create(old)
+    # The previous release could not have created its cluster beside them.
+    control_emulator("neighbours", {})
     cluster = replace(old, kvctl=current / "kvctl", kvnode=current / "kvnode")
     with scenario.load(cluster):
         take_over(cluster, old.kvnode)

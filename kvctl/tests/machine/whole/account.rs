@@ -82,8 +82,23 @@ impl EmulatedAccount {
 
     /// Changes the emulator's settings.
     pub(super) fn set(&self, settings: &Value) -> Result<String, String> {
-        let (url, body) = (format!("{ENDPOINT}/strict/settings"), settings.to_string());
-        self.lab.try_run_inside(&["curl", "--silent", "--fail-with-body", "--data-binary", &body, &url])
+        self.control("settings", &["--data-binary", &settings.to_string()])
+    }
+
+    /// Adds other people's resources, and an organisation that demands `required_tags` at every launch.
+    pub(super) fn add_neighbours(&self, required_tags: &[&str]) {
+        let body = json!({ "required_tags": required_tags }).to_string();
+        self.control("neighbours", &["--data-binary", &body]).expect("the neighbours are added");
+    }
+
+    #[track_caller]
+    pub(super) fn assert_neighbours_unchanged(&self) {
+        assert_eq!(self.control("neighbours", &[]).as_deref(), Ok("[]"));
+    }
+
+    fn control(&self, path: &str, curl_options: &[&str]) -> Result<String, String> {
+        let url = format!("{ENDPOINT}/strict/{path}");
+        self.lab.try_run_inside(&[&["curl", "--silent", "--fail-with-body", &url], curl_options].concat())
     }
 
     /// Restricts the operator to the policy that kvctl prints for `cluster.yaml`, plus the statements in `further`.
@@ -166,7 +181,7 @@ impl EmulatedAccount {
         run
     }
 
-    /// Asserts that the account is empty and that no permission was denied.
+    /// Asserts that nothing of the cluster remains, and that no permission was denied.
     #[track_caller]
     pub(super) fn assert_clean(&self) {
         let world = wait_until(|| {
@@ -175,6 +190,7 @@ impl EmulatedAccount {
             if left { Err(format!("an empty account: {:?} {:?}", world.volumes, world.others)) } else { Ok(world) }
         });
         assert_eq!(world.denied, [""; 0]);
+        self.assert_neighbours_unchanged();
         self.hypervisor.assert_decoy_untouched();
     }
 }

@@ -111,9 +111,11 @@ def publish(directory: Path) -> None:
     agents = {one.id: machine_directory(directory, one.id) / "agent" for one in connected}
     STATE.machines = {name: Agent(init) for name, path in agents.items() if (init := _read(path))}
     tags = ec2().tags
+    # The organisation copies an instance's tags to its root disk.
+    disks = [one.id for one in ec2().volumes.values() if not (one.attachment and one.attachment.delete_on_termination)]
     world = {
         "instances": [_instance(one) for one in running],
-        "volumes": {name: tags[name] for name in ec2().volumes if "kvstore:role" in tags[name]},
+        "volumes": {name: tags[name] for name in disks if "kvstore:role" in tags[name]},
         "others": [
             *(name for name in [*ec2().vpcs, *ec2().snapshots] if "kvstore:cluster" in tags.get(name, {})),
             *s3_backends[ACCOUNT]["aws"].buckets,

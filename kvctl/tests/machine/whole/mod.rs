@@ -113,11 +113,13 @@ fn run_full_scenario(
 #[ignore = "deep: whole-aws"]
 fn the_full_scenario_passes_with_terraform() {
     if prerequisites_met() {
-        run_full_scenario(&mut EmulatedAccount::new(1), "terraform", &[], |_| {});
+        let mut account = EmulatedAccount::new(1);
+        account.add_neighbours(&[]);
+        run_full_scenario(&mut account, "terraform", &[], |_| {});
     }
 }
 
-/// Runs `init`, `up`, `verify sg-rules`, `rolling-restart` and `down`, as a new user does.
+/// Runs `init`, `up`, `verify sg-rules`, `rolling-restart` and `down`, as a new user does in a used account.
 fn run_whole_path(engine: &str) {
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     if !prerequisites_met() {
@@ -126,6 +128,11 @@ fn run_whole_path(engine: &str) {
     let mut account = EmulatedAccount::new(TIME_SCALE);
     let Some(tools) = engine_environment(engine, &account) else { return };
     account.kvctl(&format!("cluster init {PROJECT}-dev --provider aws"), 0);
+
+    account.add_neighbours(&["CostCenter"]);
+    let file = account.lab.dir.join("cluster.yaml");
+    let text = std::fs::read_to_string(&file).expect("written by init");
+    std::fs::write(file, text + "tags: {CostCenter: storage}\n").expect("written");
 
     let mut command = acceptance_command(&mut account, engine, "yes\n");
     command.envs(tools).arg("--main-commands");

@@ -24,6 +24,7 @@ fn take_over(engine: &str, expected_launches: usize) {
     eprintln!("{}", account.finish(command, 0, |_, _| {}).output);
     assert_eq!(account.hypervisor.launched, expected_launches);
     assert_eq!(account.hypervisor.world().denied, [""; 0]);
+    account.assert_neighbours_unchanged();
 }
 
 #[test]
