@@ -227,6 +227,23 @@ impl Diagram {
         sets.pop().unwrap_or(NONE)
     }
 
+    /// Returns the smallest superset that tests none of the variables selected by `is_free`.
+    pub(super) fn free_variables(&mut self, root: DecisionNodeId, is_free: fn(u16) -> bool) -> DecisionNodeId {
+        let mut freed_ids = vec![NONE, ALL];
+        // Children precede their parents, so one pass is enough.
+        for id in TERMINALS.len()..=root as usize {
+            let node = self.nodes[id];
+            let zero = freed_ids[node.zero as usize];
+            let one = freed_ids[node.one as usize];
+            freed_ids.push(if is_free(node.variable) {
+                self.combine(SetOperation::Union, zero, one)
+            } else {
+                self.node(node.variable, zero, one)
+            });
+        }
+        freed_ids[root as usize]
+    }
+
     /// Returns the set with each variable replaced by `new_name(variable)`.
     pub(super) fn rename(&mut self, root: DecisionNodeId, new_name: fn(u16) -> u16) -> DecisionNodeId {
         let mut renamed_ids = vec![NONE; self.nodes.len()];

@@ -110,6 +110,16 @@ impl PacketSet {
         Self::from_diagram(&diagram, root)
     }
 
+    /// Returns the packets that differ from one of the set at most in their source address and port, as under NAT.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_any_sender(&self) -> Self {
+        let mut diagram = Diagram::new();
+        let set = diagram.import(&self.nodes, self.root);
+        let root = diagram.free_variables(set, |variable| SOURCE.contains(variable) || SOURCE_PORT.contains(variable));
+        Self::from_diagram(&diagram, root)
+    }
+
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.root == NONE

@@ -34,7 +34,13 @@ fn add_subnets(list: &mut ResourceList<'_>) {
     let private = network.zones().iter().map(|zone| (zone.private_role(), zone.private, zone));
     let public = network.zones().iter().map(|zone| (zone.public_role(), zone.public, zone));
     for (role, cidr, zone) in private.chain(public) {
-        let subnet = Subnet { vpc: vpc_key().into(), cidr, zone: zone.name.to_string(), public_addresses: false };
+        let subnet = Subnet {
+            vpc: vpc_key().into(),
+            cidr,
+            zone: zone.name.to_string(),
+            public_addresses: false,
+            public_access_block: None,
+        };
         list.add(&role, network.name(&format!("subnet-{role}")), Spec::Subnet(subnet), Vec::new());
     }
 }

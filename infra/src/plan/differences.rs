@@ -71,7 +71,7 @@ impl Plan {
 
 fn describe_extra(step: &PlanStep, found: &ObservedResource, observed: &ObservedCluster) -> String {
     if let Spec::SecurityGroupRule(rule) = &found.spec {
-        return describe_rule(rule, observed);
+        return observed.describe_rule(rule);
     }
     match describe_settings(&found.spec) {
         settings if settings.is_empty() => step.because.clone(),
@@ -79,21 +79,32 @@ fn describe_extra(step: &PlanStep, found: &ObservedResource, observed: &Observed
     }
 }
 
-/// Describes a rule, for example `kvstore-dev-sg-nodes allows tcp/22 from 0.0.0.0/0`.
-fn describe_rule(rule: &SecurityGroupRule, observed: &ObservedCluster) -> String {
-    let name_group = |group: &Reference| {
-        let id = group.to_string();
-        let named = observed.of(Kind::SecurityGroup).find(|found| found.id == id && !found.name.is_empty());
-        named.map_or(id, |found| found.name.clone())
-    };
-    let peer = match &rule.peer {
-        Peer::Cidr(text) | Peer::PrefixList(text) => text.clone(),
-        Peer::Group(group) => name_group(group),
-    };
+impl ObservedCluster {
+    /// Describes a rule, for example `kvstore-dev-sg-nodes allows tcp/22 from 0.0.0.0/0`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn describe_rule(&self, rule: &SecurityGroupRule) -> String {
+        let name_group = |group: &Reference| {
+            let id = group.to_string();
+            let named = self.of(Kind::SecurityGroup).find(|found| found.id == id && !found.name.is_empty());
+            named.map_or(id, |found| found.name.clone())
+        };
+        let peer = match &rule.peer {
+            Peer::Cidr(text) | Peer::PrefixList(text) => text.clone(),
+            Peer::Group(group) => name_group(group),
+        };
 
-    // AWS writes "-1" for all protocols.
-    let protocol = if rule.protocol == "-1" { "all traffic" } else { &rule.protocol };
-    let ports = rule.ports.map(|ports| format!("/{ports}")).unwrap_or_default();
-    let direction = if rule.direction == Direction::In { "from" } else { "to" };
-    format!("{} allows {protocol}{ports} {direction} {peer}", name_group(&rule.group))
+        // AWS writes "-1" for all protocols.
+        let protocol = if rule.protocol == "-1" { "all traffic" } else { &rule.protocol };
+        let ports = match rule.ports {
+            // AWS puts the type and the code of an ICMP message in the place of the range, with -1 for any.
+            Some(ports) if protocol.starts_with("icmp") => [ports.from, ports.to]
+                .map(|number| if number < 0 { String::new() } else { format!("/{number}") })
+                .concat(),
+            Some(ports) => format!("/{ports}"),
+            None => String::new(),
+        };
+        let direction = if rule.direction == Direction::In { "from" } else { "to" };
+        format!("{} allows {protocol}{ports} {direction} {peer}", name_group(&rule.group))
+    }
 }

@@ -65,11 +65,26 @@ pub struct Subnet {
     pub zone: String,
     /// Whether instances get public addresses automatically. Never desired: no instance runs in a public subnet.
     pub public_addresses: bool,
+    /// The mode of VPC Block Public Access that applies after exclusions; `None` if it is off or the source lacks it.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_access_block: Option<PublicAccessBlock>,
+}
+
+/// The traffic that VPC Block Public Access drops at an internet gateway.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PublicAccessBlock {
+    /// Everything but the connections of NAT gateways.
+    Ingress,
+    Bidirectional,
 }
 
 impl SpecModel for Subnet {
     fn fields(&self) -> Vec<SpecField> {
-        let Self { vpc, cidr, zone, public_addresses } = self;
+        // Block Public Access is a setting of the account, so a plan never changes it.
+        let Self { vpc, cidr, zone, public_addresses, public_access_block: _ } = self;
         vec![
             force_new_field("vpc", vpc),
             force_new_field("cidr", cidr.to_string()),

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::defects::Defect;
 use super::explanation::Explanation;
 use super::finding::{Finding, FindingSubject, Severity};
+use super::layers::paths::Reachability;
 use super::snapshot::{Snapshot, SnapshotQuery};
 use crate::network::Network;
 use crate::plan::{Plan, ResourceComparison};
@@ -100,6 +101,11 @@ pub struct CheckContext<'a> {
 }
 
 impl<'a> CheckContext<'a> {
+    /// What reaches what. It is computed on first use.
+    pub(super) fn reachability(&self) -> &Reachability {
+        self.memo.reachability.get_or_init(|| Reachability::of(self.network, self.snapshot, self.desired, self.drift))
+    }
+
     /// The desired resource of this kind and role.
     pub(super) fn resource(&self, kind: Kind, role: &str) -> Option<&'a DesiredResource> {
         self.desired.iter().find(|resource| resource.key.kind == kind && resource.key.role == role)
@@ -115,6 +121,7 @@ pub(super) struct FindingCache {
     pub(super) missing_rules: OnceCell<Vec<Finding>>,
     /// Defects that appear when a security group is evaluated in isolation.
     pub(super) alone: OnceCell<Vec<Finding>>,
+    reachability: OnceCell<Reachability>,
 }
 
 impl FindingCache {

@@ -109,6 +109,11 @@ impl Witness {
         Self::of(packet, false)
     }
 
+    /// A packet that is known not to arrive, because the resource with this id drops it.
+    pub(super) fn dropped(packet: Packet, by: &str) -> Self {
+        Self { arrives: Some(false), stopped_by: Some(by.to_owned()), ..Self::blocked(packet) }
+    }
+
     /// Describes a packet that is not yet traced end to end. `passes` is whether the finding's subject allows it.
     #[must_use]
     pub fn of(packet: Packet, passes: bool) -> Self {
@@ -202,6 +207,8 @@ pub struct FindingTraffic {
     pub(super) records: BTreeSet<String>,
     /// The blocks of the responsible rules.
     pub(super) sources: BTreeSet<IpNet>,
+    /// The packets to the configured ports of the group's databases, beyond the well-known ports.
+    pub(super) to_databases: PacketSet,
 }
 
 /// Packets of a finding that share a check, a severity and a peer.

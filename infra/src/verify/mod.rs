@@ -28,11 +28,10 @@ pub(crate) mod tests;
 pub mod undo;
 pub mod waive;
 
-use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
+use layers::delivery::Fate;
 pub use layers::paths::{FlowBlockage, NetworkLayer, ReachabilityRow, reachability_matrix};
-use layers::trace::PacketTracer;
 
 use self::check::{Check, CheckContext, FindingCache, Topic};
 use self::defects::UndeterminedReason;
@@ -97,10 +96,7 @@ pub fn verify(
         findings.extend(found);
     }
 
-    // Tracing covers only the cluster's own subnets.
-    if network.vpc_id().is_none() {
-        trace_witnesses(&context, &mut findings);
-    }
+    trace_witnesses(&context, &mut findings);
 
     let mut report = VerifyReport { verdict: VerifyVerdict::Pass, checks: results, findings };
     report.sort_and_update_verdict();
@@ -122,17 +118,19 @@ fn is_selected(check: &Check, network: &Network, topics: &BTreeSet<Topic>) -> bo
 
 /// Traces each witness end to end, because another layer may still block a packet that one layer allows.
 fn trace_witnesses(context: &CheckContext<'_>, findings: &mut [Finding]) {
-    let tracer = OnceCell::new();
     for Finding { witness, because, .. } in findings {
-        let Some(witness) = witness else { continue };
+        let Some(witness) = witness.as_mut().filter(|witness| witness.arrives.is_none()) else { continue };
         let Some(packet) = &witness.packet else { continue };
-        // The delivery is `None` for a packet that cannot be traced, such as an IPv6 one.
-        let delivery = tracer.get_or_init(|| PacketTracer::of(context)).trace(packet);
-        witness.arrives = delivery.as_ref().map(|delivery| witness.passes && delivery.is_ok());
-        witness.stopped_by = match delivery {
-            Some(Err(blocker)) => Some(blocker),
+        let fate = context.reachability().delivery.trace(packet);
+        witness.arrives = match fate {
+            Fate::Arrives => Some(witness.passes),
+            Fate::Dropped(_) => Some(false),
+            Fate::Unknown => None,
+        };
+        witness.stopped_by = match fate {
+            Fate::Dropped(blocker) => Some(blocker),
             // The trace found no obstacle, but the check did, so the resource that the finding blames is named.
-            Some(Ok(())) if !witness.passes => because.first().cloned(),
+            Fate::Arrives if !witness.passes => because.first().cloned(),
             _ => None,
         };
     }

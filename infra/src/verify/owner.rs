@@ -1,32 +1,23 @@
-//! Follows the cluster's traffic through the routes and network ACLs of an existing VPC that kvctl does not manage.
+//! Lists the traffic that the owner of an existing VPC must carry, and what `layers::delivery` finds in its way.
 //!
 //! The preflight and `verify` both use it. A path is open, blocked by a named rule, or leaves what this account can
 //! see. The owner's resources come as [`ObservedResource`] values without tags, with an explicit route table for every
 //! subnet, and with the route of the S3 gateway endpoint expanded to its CIDR blocks. Everything here is pure.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
-
 use ipnet::IpNet;
-use packets::{Packet, PacketBlock, PacketSet, TCP, UDP};
+use packets::{Packet, PacketBlock, PacketSet, UDP};
 
-use super::layers::acls::AccessList;
-use super::layers::flows::reply_block;
+use super::layers::delivery::{Cause, Culprit, Delivery, Effect, Leg, Obstacle as PathObstacle, Place};
+use super::layers::flows::{HTTPS_PORT, SubnetTier, aws_services, from_high_ports, subtract_cidrs, tcp_block};
 use super::layers::groups::first_host;
-use super::layers::routes::{self, NextHop, ResolvedRoute};
+use super::layers::hosts::HostRole;
+use super::layers::paths::Reachability;
+use super::layers::required::in_zone;
 use super::layers::subnet_acls::SAMPLE_INTERNET_HOST;
-use super::snapshot::SnapshotAclEntry;
-use crate::network::{EPHEMERAL, Network};
+use super::snapshot::Snapshot;
+use crate::network::Network;
 use crate::observed::ObservedResource;
-use crate::resource::{Direction, InterfaceEndpoint, Peer, Reference, SHARED_TAG, Spec};
-
-/// The services that nodes call: for the binary, for secrets and commands, and for their volume's history.
-const SERVICES: [&str; 4] = ["s3", "ssm", "ssmmessages", "ec2"];
-/// The service name of CloudWatch, which nodes call only if the cluster has alerts.
-const CLOUDWATCH: &str = "monitoring";
-/// AWS's notation for all protocols in a rule.
-const ANY_PROTOCOL: &str = "-1";
-const HTTPS_PORT: u16 = 443;
+use crate::plan::Plan;
 
 /// Traffic that is blocked, or that cannot be traced to its destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +30,7 @@ pub struct TrafficObstacle {
     pub what: String,
     /// A sample of the affected packets.
     pub packet: Option<Packet>,
-    /// Whether the traffic is certainly blocked, rather than untraceable.
+    /// Whether the traffic is certainly blocked, rather than untraceable or only worth a warning.
     pub is_blocked: bool,
 }
 
@@ -50,431 +41,183 @@ impl std::fmt::Display for TrafficObstacle {
     }
 }
 
-type PathResult = Result<(), Box<TrafficObstacle>>;
-
-/// Fails a path that the resource `by` certainly blocks. [`find_traffic_obstacles`] fills in the name of the flow.
-fn blocked(by: &str, what: String, packets: &PacketSet) -> PathResult {
-    Err(Box::new(TrafficObstacle {
-        flow: String::new(),
-        by: by.to_owned(),
-        what,
-        packet: packets.witness(),
-        is_blocked: true,
-    }))
+/// Traffic that the owner's network must carry.
+struct OwnerFlow {
+    name: String,
+    kind: FlowKind,
+    requests: Vec<PacketBlock>,
 }
 
-/// Fails a path that cannot be followed beyond `by`. [`find_traffic_obstacles`] fills in the name of the flow.
-fn untraceable(by: &str, what: String, packets: &PacketSet) -> PathResult {
-    Err(Box::new(TrafficObstacle {
-        flow: String::new(),
-        by: by.to_owned(),
-        what,
-        packet: packets.witness(),
-        is_blocked: false,
-    }))
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FlowKind {
+    WithinCluster,
+    Service(&'static str),
+    /// One address stands for a block of clients.
+    PublicClient,
+    /// A block such as 0.0.0.0/0 does not say where the clients are, so it is enough that some of it can connect.
+    InternalClients,
 }
 
-/// Fails a path because the target of `route` is not known to deliver the packets.
-fn fail_at_route(route: &ResolvedRoute, packets: &PacketSet) -> PathResult {
-    match &route.target {
-        NextHop::Other(id) => {
-            untraceable(&route.id, format!("route {} leads to {id}, and kvctl cannot see further", route.id), packets)
-        }
-        NextHop::Blackhole => blocked(&route.id, format!("route {} is a blackhole", route.id), packets),
-        NextHop::InternetGateway(id) => {
-            blocked(&route.id, format!("route {} leads to {id}, but nodes have no public address", route.id), packets)
-        }
-        NextHop::NatGateway(_) | NextHop::Local => {
-            blocked(&route.id, format!("route {} leads the wrong way", route.id), packets)
-        }
-    }
+/// A flow that does not certainly arrive.
+pub(super) struct HinderedFlow {
+    flow: OwnerFlow,
+    /// In the order in which they are reported; never empty.
+    pub(super) obstacles: Vec<PathObstacle>,
 }
 
-fn to_packet_set(block: &PacketBlock) -> PacketSet {
-    PacketSet::of(std::slice::from_ref(block))
-}
-
-fn tcp_block(from: &[IpNet], to: &[IpNet], port: u16) -> PacketBlock {
-    PacketBlock {
-        protocols: TCP..=TCP,
-        source_ports: EPHEMERAL,
-        destination_ports: port..=port,
-        ..PacketBlock::between(from.to_vec(), to.to_vec())
-    }
-}
-
-/// Load balancers, NAT gateways and clients use every port from 1024. Single denied ports such as 3389 are common and
-/// harmless, so the ends of that range stand for the rest of it.
-fn from_high_ports(block: &PacketBlock) -> [PacketBlock; 3] {
-    [EPHEMERAL, 1024..=1024, 65535..=65535].map(|source_ports| PacketBlock { source_ports, ..block.clone() })
-}
-
-/// Every obstacle to the traffic that a cluster in an existing VPC needs.
+/// Every obstacle to the traffic that a planned cluster in an existing VPC needs. `up` refuses those with
+/// [`TrafficObstacle::is_blocked`], and warns of the others.
 #[must_use]
 pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) -> Vec<TrafficObstacle> {
-    let vpc = OwnerVpc { resources: owners };
-    let zones = zone_placements(network);
-    let mut services = SERVICES.to_vec();
-    if network.has_alerts() {
-        services.push(CLOUDWATCH);
-    }
+    // Hosts that do not exist are evaluated at their planned addresses.
+    let mut snapshot = Snapshot::as_specified(network.cluster(), &[]);
+    let plan = Plan::between(&[], &snapshot.observed);
+    snapshot.observed.found = owners.to_vec();
+    let delivery = Reachability::of(network, &snapshot, &[], &plan).delivery;
 
-    let mut obstacles = Vec::new();
-    let mut record = |flow: String, path: PathResult| {
-        if let Err(obstacle) = path {
-            obstacles.push(TrafficObstacle { flow, ..*obstacle });
-        }
-    };
-
-    for zone in &zones {
-        for destination in &zones {
-            let flow = format!("nodes of {} to those of {}", zone.name, destination.name);
-            record(flow, vpc.check_peer_traffic(network, zone, destination));
-
-            if network.has_load_balancer() {
-                let flow = format!("the load balancer in {} to nodes of {}", zone.name, destination.name);
-                record(flow, vpc.check_balancer_traffic(network, zone, destination));
-            }
-        }
-
-        for service in &services {
-            let flow = format!("nodes of {} to {service}", zone.name);
-            record(flow, vpc.check_service_path(&zone.node_subnet, &zone.nodes, service));
-        }
-
-        // Clients are followed only to a public load balancer.
-        if network.has_load_balancer() && !network.is_internal() {
-            for client in network.clients() {
-                let flow = format!("{client} to the load balancer in {}", zone.name);
-                record(flow, vpc.check_client_traffic(network, (*client).into(), zone));
-            }
-        }
-    }
-
-    obstacles
-}
-
-/// The subnets and addresses that the cluster uses in one zone of the owner's VPC.
-struct ZonePlacement {
-    name: String,
-    node_subnet: String,
-    nodes: Vec<IpNet>,
-    balancer_subnet: String,
-    balancer_cidr: IpNet,
-}
-
-fn zone_placements(network: &Network) -> Vec<ZonePlacement> {
-    let mut placements = Vec::new();
-    for zone in network.zones() {
-        let Some((node_subnet, balancer_subnet)) = network.subnet_ids(zone) else { continue };
-        let nodes = network.nodes().iter().filter(|node| node.zone == zone.name);
-        placements.push(ZonePlacement {
-            name: zone.name.to_string(),
-            node_subnet: node_subnet.to_owned(),
-            nodes: nodes.map(|node| IpAddr::V4(node.address).into()).collect(),
-            balancer_subnet: balancer_subnet.to_owned(),
-            balancer_cidr: zone.public.into(),
+    let mut found = Vec::new();
+    for mut hindered in hindered_flows(network, &delivery) {
+        // The preflight has its own warning about Block Public Access.
+        hindered.obstacles.retain(|obstacle| obstacle.cause != Cause::BlockPublicAccess);
+        let first = hindered.obstacles.iter().find(|obstacle| !only_warns(obstacle));
+        found.extend(match first.filter(|one| one.effect == Effect::Drops && !hindered.flow.is_advisory()) {
+            Some(obstacle) => hindered.describe(&delivery, obstacle),
+            None => hindered.worst(&delivery).map(|obstacle| TrafficObstacle { is_blocked: false, ..obstacle }),
         });
     }
-    placements
+    found
 }
 
-struct OwnerVpc<'a> {
-    resources: &'a [ObservedResource],
+/// Whether `up` accepts this obstacle, as released versions did.
+fn only_warns(obstacle: &PathObstacle) -> bool {
+    let is_route_back_from_nat =
+        obstacle.place == Place::BeforeNat && !matches!(obstacle.cause, Cause::Acl(..) | Cause::Unread);
+    is_route_back_from_nat || matches!(obstacle.cause, Cause::DeadGateway(_))
 }
 
-impl OwnerVpc<'_> {
-    fn check_peer_traffic(&self, network: &Network, from: &ZonePlacement, to: &ZonePlacement) -> PathResult {
-        let ports = network.ports();
-        let replication = tcp_block(&from.nodes, &to.nodes, ports.peer);
-        let gossip = PacketBlock {
-            protocols: UDP..=UDP,
-            source_ports: ports.gossip..=ports.gossip,
-            ..tcp_block(&from.nodes, &to.nodes, ports.gossip)
+/// Returns the required flows that the owner's resources drop or hide; none if the cluster has its own VPC.
+pub(super) fn hindered_flows(network: &Network, delivery: &Delivery) -> Vec<HinderedFlow> {
+    let flows = if network.vpc_id().is_some() { required_flows(network, delivery) } else { Vec::new() };
+    let required = PacketSet::of(&flows.iter().flat_map(|flow| flow.requests.clone()).collect::<Vec<_>>());
+    let of_owner = delivery.obstacles.iter().filter(|obstacle| !obstacle.is_at_cluster_host());
+    let mut suspects: Vec<PathObstacle> = of_owner.filter_map(|obstacle| obstacle.within(&required)).collect();
+    suspects.sort_by_key(|obstacle| {
+        let nat = Some(obstacle.place).filter(|place| matches!(place, Place::BeforeNat | Place::AfterNat));
+        (nat, !matches!(obstacle.cause, Cause::Acl(..) | Cause::Unread), obstacle.place, obstacle.leg != Leg::Request)
+    });
+
+    let hindered = flows.into_iter().map(|flow| HinderedFlow { obstacles: flow.meets(&suspects), flow });
+    hindered.filter(|hindered| !hindered.obstacles.is_empty()).collect()
+}
+
+impl HinderedFlow {
+    /// Describes the first obstacle that drops the flow, or else the first that hides it.
+    pub(super) fn worst(&self, delivery: &Delivery) -> Option<TrafficObstacle> {
+        self.describe(delivery, self.obstacles.iter().min_by_key(|obstacle| obstacle.effect != Effect::Drops)?)
+    }
+
+    fn describe(&self, delivery: &Delivery, obstacle: &PathObstacle) -> Option<TrafficObstacle> {
+        let packet = obstacle.packets().witness()?;
+        let Culprit { id: by, reason } = delivery.culprit(obstacle, &packet);
+        let what = match self.flow.kind {
+            FlowKind::Service(service) if obstacle.cause == Cause::NoRoute && obstacle.place == Place::Sender => {
+                format!("{by} has no default route, and the VPC has no endpoint for {service}")
+            }
+            _ => reason,
         };
+        let is_blocked = obstacle.effect == Effect::Drops;
+        Some(TrafficObstacle { flow: self.flow.name.clone(), by, what, packet: Some(packet), is_blocked })
+    }
+}
 
-        self.check_internal_path(&from.node_subnet, &to.node_subnet, &replication)?;
-        self.check_internal_path(&from.node_subnet, &to.node_subnet, &gossip)
+impl OwnerFlow {
+    /// Whether the cluster can start without the flow. It is then reported only if it is certainly blocked.
+    fn is_advisory(&self) -> bool {
+        matches!(self.kind, FlowKind::InternalClients | FlowKind::Service("kms"))
     }
 
-    fn check_balancer_traffic(&self, network: &Network, from: &ZonePlacement, to: &ZonePlacement) -> PathResult {
-        let requests = from_high_ports(&tcp_block(&[from.balancer_cidr], &to.nodes, network.ports().api));
-        requests.iter().try_for_each(|block| self.check_internal_path(&from.balancer_subnet, &to.node_subnet, block))
-    }
-
-    /// One address stands for the whole block of `clients`.
-    fn check_client_traffic(&self, network: &Network, clients: IpNet, to: &ZonePlacement) -> PathResult {
-        let internet_host = IpAddr::V4(SAMPLE_INTERNET_HOST);
-        let client = if clients.contains(&internet_host) { internet_host } else { first_host(&clients) };
-        let requests = tcp_block(&[client.into()], &[to.balancer_cidr], network.draft().listener_port());
-        self.check_client_path(&to.balancer_subnet, &requests)
-    }
-
-    fn specs(&self) -> impl Iterator<Item = &Spec> {
-        self.resources.iter().map(|found| &found.spec)
-    }
-
-    fn subnet_cidrs(&self, subnet: &str) -> Vec<IpNet> {
-        self.resources
-            .iter()
-            .filter_map(|found| match &found.spec {
-                Spec::Subnet(spec) if found.id == subnet => Some(spec.cidr.into()),
-                _ => None,
-            })
-            .collect()
-    }
-
-    fn subnet_acl(&self, subnet: &str) -> Option<&Reference> {
-        self.specs().find_map(|spec| match spec {
-            Spec::NetworkAclAssociation(association) if association.subnet.to_string() == subnet => {
-                Some(&association.acl)
+    fn must_pass(&self, obstacle: &PathObstacle) -> bool {
+        let is_on_path = match self.kind {
+            // A public load balancer promises no way for private clients.
+            FlowKind::PublicClient => {
+                obstacle.place == Place::Receiver && !matches!(obstacle.cause, Cause::PrivatePeer(_))
             }
-            _ => None,
-        })
-    }
-
-    /// Returns an ACL's entries. One whose CIDR block cannot be parsed is left out, and so matches no packet.
-    fn acl_entries(&self, acl: &Reference) -> Vec<SnapshotAclEntry> {
-        let entries = self.specs().filter_map(|spec| match spec {
-            Spec::NetworkAclEntry(entry) if entry.acl == *acl => Some(SnapshotAclEntry {
-                direction: entry.direction,
-                number: entry.number,
-                allow: entry.allow,
-                protocol: entry.protocol.clone(),
-                ports: entry.ports,
-                cidr: entry.cidr.parse().ok()?,
-            }),
-            _ => None,
-        });
-        entries.collect()
-    }
-
-    /// Fails unless the subnet's ACL admits all packets of `block`, and names the rule that denies a sample of them.
-    fn check_acl(&self, subnet: &str, direction: Direction, block: &PacketBlock) -> PathResult {
-        let Some(acl) = self.subnet_acl(subnet) else {
-            return untraceable(subnet, format!("the network ACL of {subnet} is not visible"), &to_packet_set(block));
+            FlowKind::InternalClients | FlowKind::WithinCluster | FlowKind::Service(_) => true,
         };
-
-        let id = acl.to_string();
-        let entries = self.acl_entries(acl);
-        let list = AccessList::of_entries(&id, &entries);
-
-        let denied = to_packet_set(block).difference(&list.admitted(direction));
-        let Some(packet) = denied.witness() else { return Ok(()) };
-
-        let direction_name = if direction == Direction::In { "inbound" } else { "outbound" };
-        match list.first_match(direction, &packet) {
-            Some(rule) => blocked(
-                &rule.id,
-                format!("{direction_name} rule {} of {id} on {subnet} denies it", rule.number),
-                &denied,
-            ),
-            None => blocked(&id, format!("no {direction_name} rule of {id} on {subnet} allows it"), &denied),
-        }
+        is_on_path && (obstacle.effect == Effect::Drops || !self.is_advisory())
     }
 
-    /// Requests cross the subnet's ACL in `direction`, and their responses in the other.
-    fn check_acl_round_trip(&self, subnet: &str, direction: Direction, block: &PacketBlock) -> PathResult {
-        self.check_acl(subnet, direction, block)?;
-        self.check_acl(
-            subnet,
-            if direction == Direction::In { Direction::Out } else { Direction::In },
-            &reply_block(block),
-        )
-    }
-
-    /// Returns the id of the subnet's route table and its routes. A table that is not visible has only a description.
-    fn routes(&self, subnet: &str) -> (String, Vec<ResolvedRoute>) {
-        let table = self.specs().find_map(|spec| match spec {
-            Spec::RouteTableAssociation(association) if association.subnet.to_string() == subnet => {
-                Some(&association.table)
-            }
-            _ => None,
-        });
-        let targets: BTreeMap<_, _> = self
-            .specs()
-            .filter_map(|spec| match spec {
-                Spec::Route(route) if Some(&route.table) == table => {
-                    Some((route.destination.clone(), route.target.clone()))
-                }
-                _ => None,
-            })
-            .collect();
-        let id = table.map_or_else(|| format!("the route table of {subnet}"), ToString::to_string);
-        let resolved = routes::resolve_routes(&id, &targets);
-        (id, resolved)
-    }
-
-    /// Fails unless the subnet's routes take all packets to a target that is known to deliver them.
-    fn check_routes(&self, subnet: &str, block: &PacketBlock, delivers: fn(&NextHop) -> bool) -> PathResult {
-        let (table, resolved) = self.routes(subnet);
-        let mut unrouted = to_packet_set(block);
-
-        for route in &resolved {
-            let carried = unrouted.intersection(&route.packets);
-            unrouted = unrouted.difference(&route.packets);
-            if carried.is_empty() || delivers(&route.target) {
-                continue;
-            }
-            return fail_at_route(route, &carried);
-        }
-
-        if unrouted.is_empty() {
-            return Ok(());
-        }
-
-        // If no route at all is visible, the packets are untraceable rather than blocked.
-        let problem = format!("{table} has no route for it");
-        if resolved.is_empty() { untraceable(&table, problem, &unrouted) } else { blocked(&table, problem, &unrouted) }
-    }
-
-    fn check_internal_path(&self, from: &str, to: &str, block: &PacketBlock) -> PathResult {
-        // Traffic within one subnet passes no ACL and no route.
-        if from == to {
-            return Ok(());
-        }
-        self.check_acl_round_trip(from, Direction::Out, block)?;
-        self.check_acl_round_trip(to, Direction::In, block)?;
-        self.check_routes(from, block, |target| *target == NextHop::Local)?;
-        self.check_routes(to, &reply_block(block), |target| *target == NextHop::Local)
-    }
-
-    fn check_client_path(&self, subnet: &str, block: &PacketBlock) -> PathResult {
-        from_high_ports(block).iter().try_for_each(|block| self.check_acl_round_trip(subnet, Direction::In, block))?;
-        self.check_routes(subnet, &reply_block(block), |target| {
-            matches!(target, NextHop::InternetGateway(_) | NextHop::Local)
-        })
-    }
-
-    /// Follows the nodes' HTTPS calls to an AWS service: through a VPC endpoint, or else to its public address.
-    fn check_service_path(&self, subnet: &str, nodes: &[IpNet], service: &str) -> PathResult {
-        let is_service = |name: &str| name.ends_with(&format!(".{service}"));
-        let (_, resolved) = self.routes(subnet);
-
-        // An endpoint takes precedence over the default route, through its own routes or through private DNS.
-        for found in self.resources {
-            match &found.spec {
-                Spec::GatewayEndpoint(endpoint) if is_service(&endpoint.service) => {
-                    let endpoint_routes =
-                        resolved.iter().filter(|route| route.target == NextHop::Other(found.id.clone()));
-                    let blocks: Vec<IpNet> = endpoint_routes.map(|route| route.destination).collect();
-                    // A gateway endpoint serves only the subnets whose table has routes to it.
-                    if !blocks.is_empty() {
-                        let calls = tcp_block(nodes, &blocks, HTTPS_PORT);
-                        return self.check_acl_round_trip(subnet, Direction::Out, &calls);
-                    }
-                }
-                Spec::InterfaceEndpoint(endpoint) if endpoint.private_dns && is_service(&endpoint.service) => {
-                    self.check_paths_to_endpoint(subnet, nodes, endpoint)?;
-                    return self.check_endpoint_groups(&found.id, endpoint, nodes);
-                }
-                _ => {}
+    fn meets(&self, suspects: &[PathObstacle]) -> Vec<PathObstacle> {
+        let mut obstacles = Vec::new();
+        for block in &self.requests {
+            let requests = PacketSet::of(std::slice::from_ref(block));
+            let met: Vec<PathObstacle> =
+                suspects.iter().filter(|one| self.must_pass(one)).filter_map(|one| one.within(&requests)).collect();
+            if self.kind != FlowKind::InternalClients
+                || requests == PacketSet::union_of(met.iter().map(|one| &one.requests))
+            {
+                obstacles.extend(met);
             }
         }
-
-        self.check_public_service_path(subnet, nodes, service)
+        // An endpoint's groups come after the paths to all of its interfaces.
+        obstacles.sort_by_key(|obstacle| matches!(obstacle.cause, Cause::Groups(_)));
+        obstacles
     }
+}
 
-    /// Follows the nodes' HTTPS calls to each subnet of an interface endpoint.
-    fn check_paths_to_endpoint(&self, subnet: &str, nodes: &[IpNet], endpoint: &InterfaceEndpoint) -> PathResult {
-        for endpoint_subnet in endpoint.subnets.iter().map(ToString::to_string) {
-            let calls = tcp_block(nodes, &self.subnet_cidrs(&endpoint_subnet), HTTPS_PORT);
-            self.check_internal_path(subnet, &endpoint_subnet, &calls)?;
-        }
-        Ok(())
-    }
+fn required_flows(network: &Network, delivery: &Delivery) -> Vec<OwnerFlow> {
+    let ports = network.ports();
+    let nodes_of = |zone| in_zone(network, SubnetTier::Private, zone, delivery.addresses(HostRole::Node));
+    let mut flows = Vec::new();
+    let mut require = |name, kind, requests| flows.push(OwnerFlow { name, kind, requests });
 
-    /// Follows the nodes' calls to a public address of a service for which no endpoint is visible.
-    fn check_public_service_path(&self, subnet: &str, nodes: &[IpNet], service: &str) -> PathResult {
-        let (table, resolved) = self.routes(subnet);
-        let block = tcp_block(nodes, &[IpAddr::V4(SAMPLE_INTERNET_HOST).into()], HTTPS_PORT);
-        let packets = to_packet_set(&block);
-
-        let Some(route) = resolved.iter().find(|route| route.packets.overlaps(&packets)) else {
-            if self.may_hide_endpoint(&resolved) {
-                let problem =
-                    format!("{table} has no default route; an endpoint that this account cannot see must serve it");
-                return untraceable(&table, problem, &packets);
-            }
-            let problem = format!("{table} has no default route, and the VPC has no endpoint for {service}");
-            return blocked(&table, problem, &packets);
-        };
-
-        self.check_acl_round_trip(subnet, Direction::Out, &block)?;
-        match &route.target {
-            NextHop::NatGateway(id) => self.check_nat_path(id, &block),
-            // No other target is known to deliver the packets, so this call only describes the obstacle.
-            _ => self.check_routes(subnet, &block, |_| false),
-        }
-    }
-
-    /// Whether an endpoint may exist that this account cannot see: in a VPC shared with it, or in a connected network.
-    fn may_hide_endpoint(&self, resolved: &[ResolvedRoute]) -> bool {
-        let is_vpc_endpoint = |id: &str| id.starts_with("vpce-");
-        let leads_to_other_network =
-            |route: &ResolvedRoute| matches!(&route.target, NextHop::Other(id) if !is_vpc_endpoint(id));
-        let is_shared_vpc = self.resources.iter().any(|found| found.tags.contains_key(SHARED_TAG));
-        is_shared_vpc || resolved.iter().any(leads_to_other_network)
-    }
-
-    /// Follows packets into the subnet of the NAT gateway `id`, and from there to an internet gateway.
-    fn check_nat_path(&self, id: &str, block: &PacketBlock) -> PathResult {
-        let subnet = self.resources.iter().find_map(|found| match &found.spec {
-            Spec::NatGateway(gateway) if found.id == id => Some(gateway.subnet.to_string()),
-            _ => None,
-        });
-        let Some(subnet) = subnet else {
-            return untraceable(
-                id,
-                format!("it leaves through {id}, which this account cannot see"),
-                &to_packet_set(block),
+    for (index, zone) in network.zones().iter().enumerate() {
+        let name = &zone.name;
+        let nodes = nodes_of(index);
+        let balancer = in_zone(network, SubnetTier::Public, index, delivery.addresses(HostRole::Balancer));
+        for (other, destination) in network.zones().iter().map(|zone| &zone.name).enumerate() {
+            let to_peers = |port| tcp_block(&nodes, &nodes_of(other), port);
+            let gossip = PacketBlock {
+                protocols: UDP..=UDP,
+                source_ports: ports.gossip..=ports.gossip,
+                ..to_peers(ports.gossip)
+            };
+            require(
+                format!("nodes of {name} to those of {destination}"),
+                FlowKind::WithinCluster,
+                vec![to_peers(ports.peer), gossip],
             );
-        };
-        self.check_acl_round_trip(&subnet, Direction::In, block)?;
 
-        // The gateway sends the packets on from its own subnet, and from any source port above 1023.
-        let translated = PacketBlock { sources: self.subnet_cidrs(&subnet), ..block.clone() };
-        for outgoing in from_high_ports(&translated) {
-            self.check_acl_round_trip(&subnet, Direction::Out, &outgoing)?;
+            let forwarded = from_high_ports(network, &tcp_block(&balancer, &nodes_of(other), ports.api));
+            require(
+                format!("the load balancer in {name} to nodes of {destination}"),
+                FlowKind::WithinCluster,
+                forwarded,
+            );
         }
-        self.check_routes(&subnet, &translated, |target| matches!(target, NextHop::InternetGateway(_)))
+
+        for service in aws_services(network) {
+            let addresses = delivery.service_addresses(zone.private.into(), service);
+            let calls = addresses.iter().map(|address| tcp_block(&nodes, &[*address], HTTPS_PORT));
+            require(format!("nodes of {name} to {service}"), FlowKind::Service(service), calls.collect());
+        }
+
+        for block in network.clients() {
+            let (kind, clients) = match network.is_internal() {
+                // A neighbour of the load balancer meets no ACL and no route, so it proves nothing.
+                true => (FlowKind::InternalClients, subtract_cidrs(*block, &[zone.public])),
+                false if block.contains(&SAMPLE_INTERNET_HOST) => {
+                    (FlowKind::PublicClient, vec![IpNet::V4(SAMPLE_INTERNET_HOST.into())])
+                }
+                false => (FlowKind::PublicClient, vec![first_host(&IpNet::V4(*block)).into()]),
+            };
+            let request = tcp_block(&clients, &balancer, network.draft().listener_port());
+            // An owner may know that the clients in its own network use only Linux's ports.
+            let requests = if network.is_internal() { vec![request] } else { from_high_ports(network, &request) };
+            require(format!("{block} to the load balancer in {name}"), kind, requests);
+        }
     }
-
-    /// Whether an interface endpoint's security groups admit the nodes by address.
-    fn check_endpoint_groups(&self, id: &str, endpoint: &InterfaceEndpoint, nodes: &[IpNet]) -> PathResult {
-        let blocks = self.https_sources(endpoint);
-        let is_admitted = |node: &IpNet| blocks.iter().flatten().any(|block| block.contains(node));
-        if nodes.iter().all(is_admitted) {
-            return Ok(());
-        }
-
-        // A rule for a group or a prefix list has no block (`None`), and may still admit the nodes.
-        let has_only_cidr_rules = blocks.iter().all(Option::is_some);
-        let problem = format!("no security group of {id} admits their addresses on tcp/443");
-        if has_only_cidr_rules {
-            blocked(id, problem, &PacketSet::none())
-        } else {
-            untraceable(id, problem, &PacketSet::none())
-        }
-    }
-
-    /// Returns the source of each rule that admits HTTPS to the endpoint, or `None` where it is not a CIDR block.
-    fn https_sources(&self, endpoint: &InterfaceEndpoint) -> Vec<Option<IpNet>> {
-        let mut sources = Vec::new();
-        for spec in self.specs() {
-            let Spec::SecurityGroupRule(rule) = spec else { continue };
-            let guards_endpoint = rule.direction == Direction::In && endpoint.groups.contains(&rule.group);
-            let covers_tcp = ["tcp", ANY_PROTOCOL].contains(&rule.protocol.as_str());
-            let covers_port = rule.ports.is_none_or(|ports| (ports.from..=ports.to).contains(&i32::from(HTTPS_PORT)));
-            if guards_endpoint && covers_tcp && covers_port {
-                sources.push(match &rule.peer {
-                    Peer::Cidr(cidr) => cidr.parse().ok(),
-                    _ => None,
-                });
-            }
-        }
-        sources
-    }
+    flows
 }
 
 // Names of release 0.3.0.
@@ -483,11 +226,14 @@ pub use self::{TrafficObstacle as Obstacle, find_traffic_obstacles as obstacles}
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
     use crate::network::placement::tests::{layout, placed};
     use crate::observed::ResourceStatus;
     use crate::resource::{
-        NetworkAclAssociation, NetworkAclEntry, PortRange, Reference, Route, RouteTableAssociation, RouteTarget,
+        Direction, NetworkAclAssociation, NetworkAclEntry, PortRange, Reference, Route, RouteTableAssociation,
+        RouteTarget, Spec,
     };
 
     /// The obstacles in three subnets with this default route, and an ACL that allows all but one inbound TCP port.

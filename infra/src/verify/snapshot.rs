@@ -14,7 +14,9 @@ use serde::{Deserialize, Serialize};
 pub use saved::{AccountVisibility, LoadError, MAX_BYTES};
 
 use crate::observed::{ObservedCluster, ObservedResource, ResourceStatus};
-use crate::resource::{DesiredResource, Direction, Peer, PortRange, Reference, RouteTarget, SecurityGroupRule, Tags};
+use crate::resource::{
+    DesiredResource, Direction, Kind, Peer, PortRange, Reference, RouteTarget, SecurityGroupRule, Tags,
+};
 
 /// The only supported version of the snapshot file format.
 pub const FORMAT: u32 = 1;
@@ -156,6 +158,11 @@ pub struct SnapshotAclEntry {
 }
 
 impl Snapshot {
+    /// Whether resources of this kind may exist without having been observed.
+    pub(super) fn is_unread(&self, kind: Kind) -> bool {
+        self.observed.unseen.iter().any(|unseen| unseen.kinds.contains(&kind))
+    }
+
     /// Returns what would be observed if exactly the desired resources existed. Their keys stand in for their ids. Like
     /// the snapshot of a Terraform plan, it has no surroundings.
     #[doc(hidden)]

@@ -249,3 +249,17 @@ fn mixed_family_packet_is_in_no_set() {
     assert!(!PacketSet::all().contains(&mixed));
     assert!(PacketSet::single(&mixed).is_empty());
 }
+
+#[test]
+fn any_sender_frees_only_the_source_address_and_port() {
+    let block = |source: &str, source_ports, destination: &str, port| PacketBlock {
+        source_ports,
+        destination_ports: port..=port,
+        ..PacketBlock::between(vec![source.parse().expect("a block")], vec![destination.parse().expect("a block")])
+    };
+    let set = PacketSet::of(&[block(V4[2], 80..=80, V4[1], 443), block(V4[4], 81..=99, V4[3], 22)]);
+    let freed = PacketSet::of(&[block(V4[0], 0..=65535, V4[1], 443), block(V4[0], 0..=65535, V4[3], 22)]);
+
+    assert_eq!(set.with_any_sender(), freed);
+    assert!(PacketSet::none().with_any_sender().is_empty());
+}

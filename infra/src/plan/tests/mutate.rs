@@ -217,8 +217,11 @@ fn add_subnet(world: &mut CloudModel, vpc: &str, how: u8) {
     if !taken.is_empty() {
         return;
     }
-    let subnet =
-        add_owned(world, Spec::Subnet(Subnet { vpc, cidr, zone, public_addresses: false }), "public-us-east-1e");
+    let subnet = add_owned(
+        world,
+        Spec::Subnet(Subnet { vpc, cidr, zone, public_addresses: false, public_access_block: None }),
+        "public-us-east-1e",
+    );
     let address = add_owned(world, Spec::ElasticIp(ElasticIp {}), "us-east-1e");
     let gateway = NatGateway { subnet: Reference::Id(subnet), address: Reference::Id(address) };
     let _id = add_owned(world, Spec::NatGateway(gateway), "us-east-1e");

@@ -31,6 +31,7 @@ fn subnet() -> DesiredResource {
         cidr: "10.0.0.0/24".parse().expect("a network"),
         zone: "a".to_owned(),
         public_addresses: false,
+        public_access_block: None,
     };
     resource("public-a", Spec::Subnet(spec))
 }

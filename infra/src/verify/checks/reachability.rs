@@ -2,6 +2,7 @@
 //!
 //! A problem that a single layer's check explains is not reported again, if that check's topic is being verified too.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use super::service_label;
@@ -9,7 +10,10 @@ use crate::resource::Kind;
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::PathDefect;
 use crate::verify::finding::{Finding, FindingSubject, Severity, Witness};
-use crate::verify::layers::paths::{FlowBlockage, NetworkLayer, ReachabilityRow, forbidden_rows, required_rows};
+use crate::verify::layers::delivery::Cause;
+use crate::verify::layers::hosts::HostRole;
+use crate::verify::layers::paths::{FlowBlockage, NetworkLayer, ReachabilityRow};
+use crate::verify::layers::subnet_acls::familiar_witness;
 
 /// The resource kinds that these checks need.
 pub(in crate::verify) const REQUIRED_KINDS: &[Kind] = &[
@@ -59,30 +63,66 @@ pub(super) const CHECKS: &[Check] = &[
 /// Whether the report has a finding above info level in any of these topics.
 fn has_findings_in(context: &CheckContext<'_>, topics: &[Topic]) -> bool {
     let checks = super::all().filter(|check| topics.contains(&check.topic) && context.topics.contains(&check.topic));
+    let checks = checks.filter(|check| super::vpc_owner::is_check_applicable(check, context.network));
     let mut findings = checks.flat_map(|check| super::run(check, context));
     findings.any(|finding| finding.severity > Severity::Info)
 }
 
 fn check_blocked_flows(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let rows = required_rows(context);
+    let rows = context.reachability().required_rows(context.network, context.desired);
     let blocked: Vec<(&ReachabilityRow, &FlowBlockage)> =
         rows.iter().filter_map(|row| Some((row, row.stop.as_ref()?))).collect();
 
     // If drift blocks a flow, one of these topics reports the cause. They do not report a flow that is blocked by
     // design, which means that the desired configuration blocks it too.
     let topics = [Topic::SgRules, Topic::Nacls, Topic::Network, Topic::Cluster, Topic::Instances, Topic::LoadBalancer];
-    let is_drift_reported =
-        blocked.iter().any(|(_, blockage)| !blockage.by_design) && has_findings_in(context, &topics);
+    let is_drift_reported = LazyCell::new(|| has_findings_in(context, &topics));
 
-    let mut findings = Vec::new();
+    let mut findings = outage_findings(check, context, || *is_drift_reported);
     let mut reported_flows: BTreeSet<&str> = BTreeSet::new();
     for (row, blockage) in blocked {
-        if is_drift_reported && !blockage.by_design {
+        if !blockage.by_design && *is_drift_reported {
             continue;
         }
         // A flow has one row per pair of endpoints, all with the same reason. Only the first is reported.
         if reported_flows.insert(&row.reason) {
             findings.push(finding(check, row, blockage));
+        }
+    }
+    findings
+}
+
+/// Reports each host that is down, a missing listener and Block Public Access once, however many flows they stop.
+fn outage_findings(check: &Check, context: &CheckContext<'_>, is_drift_reported: impl Fn() -> bool) -> Vec<Finding> {
+    const RESTORE: &str = "to restore it: kvctl cluster up";
+    const EXCLUDE: &str = "ask the account's administrator to exclude the public subnets from VPC Block Public Access";
+
+    let reachability = context.reachability();
+    let mut reported = BTreeSet::new();
+    let mut findings = Vec::new();
+    for (flow, obstacles) in reachability.flows.iter().zip(&reachability.blockages) {
+        for obstacle in obstacles {
+            let (kind, item, fix) = match &obstacle.cause {
+                // No other check knows this setting.
+                Cause::BlockPublicAccess => {
+                    (Kind::Subnet, format!("{}/block-public-access", flow.from.name()), EXCLUDE)
+                }
+                _ if is_drift_reported() => continue,
+                Cause::NoListener => (Kind::LoadBalancer, "lb/listener".to_owned(), RESTORE),
+                Cause::Down(HostRole::Balancer, _) => (Kind::LoadBalancer, "lb/down".to_owned(), RESTORE),
+                Cause::Down(_, name) => (Kind::Instance, format!("{}/down", name.replace(' ', "/")), RESTORE),
+                _ => continue,
+            };
+            if !reported.insert(item.clone()) {
+                continue;
+            }
+
+            let Some(packet) = familiar_witness(context.network, &obstacle.packets()) else { continue };
+            let reason = reachability.delivery.culprit(obstacle, &packet).reason;
+            let subject = FindingSubject { kind: Some(kind), id: obstacle.id.clone(), name: String::new() };
+            let finding =
+                check.finding(subject, &[item], &PathDefect::Outage { flow: &flow.reason, reason: &reason, fix });
+            findings.push(Finding { witness: Some(Witness::dropped(packet, &obstacle.id)), ..finding });
         }
     }
     findings
@@ -100,7 +140,7 @@ fn finding(check: &Check, row: &ReachabilityRow, stop: &FlowBlockage) -> Finding
     Finding {
         // A flow from a user's extra rule in cluster.yaml matters less, because no replica depends on it.
         severity: if row.extra { Severity::Medium } else { check.severity },
-        witness: Some(Witness::blocked(stop.packet)),
+        witness: (!stop.is_diverted).then(|| Witness::blocked(stop.packet)),
         because: vec![stop.id.clone()],
         ..check.finding(subject, &[fingerprint_item], &PathDefect::Blocked { row, stop })
     }
@@ -108,7 +148,7 @@ fn finding(check: &Check, row: &ReachabilityRow, stop: &FlowBlockage) -> Finding
 
 /// Reports each forbidden flow of which some packet passes end to end.
 fn check_unintended_flows(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let forbidden_flows = forbidden_rows(context);
+    let forbidden_flows = context.reachability().forbidden_rows(context.network);
     let mut passing = Vec::new();
     for row in &forbidden_flows {
         if let Some(packet) = row.passes {

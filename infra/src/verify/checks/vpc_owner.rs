@@ -6,7 +6,7 @@ use crate::network::Network;
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::Defect;
 use crate::verify::finding::{Finding, FindingSubject, Severity, Witness};
-use crate::verify::owner::{TrafficObstacle, find_traffic_obstacles};
+use crate::verify::owner::{TrafficObstacle, hindered_flows};
 use crate::verify::snapshot::SnapshotQuery;
 
 const BASE_CHECK: Check = Check { queries: &[SnapshotQuery::Neighbours], ..Check::base(Topic::Reachability, &[], run) };
@@ -27,7 +27,7 @@ pub(super) const CHECKS: &[Check] = &[
         title: "every path through the owner's network can be followed to its end",
         rationale: "kvctl cannot see behind a transit gateway or a firewall, or another account's NAT gateways and endpoints.",
         fix: "confirm the path with the VPC's owner",
-        example: "nodes of us-east-1a to ssm: it leaves through nat-0a1, which this account cannot see",
+        example: "nodes of us-east-1a to ssm: route rtb-07/0.0.0.0/0 leads to nat-0a1, which this account cannot see",
         ..BASE_CHECK
     },
 ];
@@ -52,7 +52,7 @@ pub(in crate::verify) fn is_check_applicable(check: &Check, network: &Network) -
         return network.has_flow_log();
     }
     let cluster_owns_vpc = network.vpc_id().is_none();
-    if cluster_owns_vpc || is_vpc_owner_check(check) {
+    if cluster_owns_vpc || check.topic == Topic::Reachability {
         return true;
     }
 
@@ -64,11 +64,16 @@ pub(in crate::verify) fn is_check_applicable(check: &Check, network: &Network) -
 
 /// Reports the owner's routes and ACLs that block the cluster's traffic or lead where it cannot be traced.
 fn run(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let obstacles = find_traffic_obstacles(context.network, &context.snapshot.observed.found).into_iter();
+    let delivery = &context.reachability().delivery;
+    let obstacles = hindered_flows(context.network, delivery).into_iter().filter_map(|flow| flow.worst(delivery));
     let finding = |obstacle: TrafficObstacle| {
         let route_or_acl_id = obstacle.by.clone();
         let subject = FindingSubject { kind: None, id: route_or_acl_id, name: String::new() };
-        let witness = if obstacle.is_blocked { obstacle.packet.map(Witness::blocked) } else { None };
+        let witness = if obstacle.is_blocked {
+            obstacle.packet.map(|packet| Witness::dropped(packet, &obstacle.by))
+        } else {
+            None
+        };
         Finding { witness, ..check.finding(subject, &[obstacle.flow.replace(' ', "-")], &obstacle) }
     };
 

@@ -125,10 +125,16 @@ fn describe_acl_denial(entry: Option<u16>) -> String {
 
 #[derive(thiserror::Error, Debug)]
 pub(in crate::verify) enum PathDefect<'a> {
-    #[error("{:?} from {} to {} is blocked at {}: {}", .row.reason, .row.from, .row.to, .stop.id, .stop.packet)]
+    #[error("{:?} from {} to {} is {} at {}: {}", .row.reason, .row.from, .row.to, describe_stop(.stop), .stop.id, .stop.packet)]
     Blocked { row: &'a ReachabilityRow, stop: &'a FlowBlockage },
     #[error("{packet} passes from {} to {}", .row.from, .row.to)]
     Open { row: &'a ReachabilityRow, packet: Packet },
+    #[error("{flow:?} is blocked: {reason}")]
+    Outage { flow: &'a str, reason: &'a str, fix: &'a str },
+}
+
+const fn describe_stop(stop: &FlowBlockage) -> &'static str {
+    if stop.is_diverted { "diverted" } else { "blocked" }
 }
 
 impl Defect for PathDefect<'_> {
@@ -136,11 +142,15 @@ impl Defect for PathDefect<'_> {
         Some(match self {
             Self::Blocked { row, .. } => format!("{}: from {} to {}", row.reason, row.from, row.to),
             Self::Open { row, .. } => row.reason.clone(),
+            Self::Outage { flow, .. } => (*flow).to_owned(),
         })
     }
 
     fn fix(&self) -> Option<String> {
-        let is_by_design = matches!(self, Self::Blocked { stop, .. } if stop.by_design);
-        (!is_by_design).then(|| "to find the rule or route at fault, run all checks: kvctl verify".to_owned())
+        match self {
+            Self::Outage { fix, .. } => Some((*fix).to_owned()),
+            Self::Blocked { stop, .. } if stop.by_design => None,
+            _ => Some("to find the rule or route at fault, run all checks: kvctl verify".to_owned()),
+        }
     }
 }

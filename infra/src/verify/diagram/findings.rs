@@ -13,8 +13,9 @@ use super::parts::Inventory;
 use crate::network::Network;
 use crate::resource::{Kind, ResourceKey};
 use crate::verify::finding::{Finding, FindingStatus, Severity, Witness};
+use crate::verify::layers::flows::HTTPS_PORT;
 use crate::verify::layers::groups::RuleTraffic;
-use crate::verify::matrix::{HTTPS, Role, SourceKind, TrafficEntry, TrafficMatrix, TrafficState};
+use crate::verify::matrix::{Role, SourceKind, TrafficEntry, TrafficMatrix, TrafficState};
 use crate::verify::render::{VerifyDocument, format_finding_witness, severity_name};
 
 /// The most findings in a picture. A note counts the rest.
@@ -74,6 +75,7 @@ impl NumberedFinding<'_> {
     /// Whether the finding can be the reason why intended traffic fails.
     pub(super) fn may_block(&self) -> bool {
         self.finding.witness.as_ref().is_none_or(|witness| !witness.passes)
+            || self.path.is_some_and(|path| path.is_wrongly_blocked)
     }
 
     pub(super) fn is_about_routes(&self) -> bool {
@@ -109,8 +111,14 @@ impl PacketPath {
         let to = request_target(&request, matrix.sources[source].kind, witness, network, matrix)?;
 
         // `passes` is about the finding's own layer, and `arrives` about the whole path, if that was traced.
-        let is_dropped = !witness.arrives.unwrap_or(witness.passes);
-        let is_wrongly_blocked = !witness.passes;
+        let mut is_dropped = !witness.arrives.unwrap_or(witness.passes);
+        // An ACL's witness may go to an address without a host. A line ends at a host, so the matrix must agree.
+        if to != Role::Outbound {
+            is_dropped |= !matrix.cell(source, to).any(|entry| has_port(entry, &request) && !entry.state.is_dropped());
+        }
+        // A wrong route passes the packet on, to a gateway that may drop it.
+        let is_blocked = |entry: &TrafficEntry| entry.state == TrafficState::Blocked && entry.contains(&request);
+        let is_wrongly_blocked = !witness.passes || matrix.cell(source, to).any(is_blocked);
         Some(Self { request, source, to, is_dropped, is_wrongly_blocked })
     }
 
@@ -139,7 +147,7 @@ fn request_target(
     let leaves_vpc = !IpNet::V4(network.vpc()).contains(&request.destination);
     // Blocked HTTPS from a node is a call to an AWS service. Its address is ambiguous, because VPC endpoints share
     // their subnets with the load balancer or the nodes.
-    let calls_service = sender == SourceKind::Nodes && !witness.passes && request.destination_port == HTTPS;
+    let calls_service = sender == SourceKind::Nodes && !witness.passes && request.destination_port == HTTPS_PORT;
     match receiver(request.destination, network, matrix) {
         _ if calls_service => Some(Role::Outbound),
         Some(role) => Some(role),

@@ -86,3 +86,25 @@ pub(super) fn describe_marks(seen: ObservedNetwork<'_>, report: &VerifyDocument)
     }
     marks
 }
+
+/// A label of the picture, with the name of its link.
+#[cfg(test)]
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct DrawnLine {
+    pub(super) link: String,
+    pub(super) ports: String,
+    pub(super) is_dropped: bool,
+    pub(super) is_marked: bool,
+}
+
+/// Lists the labels of the picture without findings.
+#[cfg(test)]
+pub(super) fn drawn_lines(seen: ObservedNetwork<'_>) -> Vec<DrawnLine> {
+    let mut lines = Vec::new();
+    for (link, wire) in scene(seen, None).wires {
+        for Label { text: ports, tone, is_dropped, .. } in wire.labels {
+            lines.push(DrawnLine { link: format!("{link:?}"), ports, is_dropped, is_marked: tone > Tone::Normal });
+        }
+    }
+    lines
+}

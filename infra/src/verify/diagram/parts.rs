@@ -81,7 +81,7 @@ impl<'a> Inventory<'a> {
         if let Some(found) = self.lookup.by_role(kind, role) {
             return self.part(title, &Vec::from_iter(self.detail(found)));
         }
-        if self.seen.snapshot.observed.unseen.iter().any(|unseen| unseen.kinds.contains(&kind)) {
+        if self.seen.snapshot.is_unread(kind) {
             return self.part(title, &["not read".to_owned()]);
         }
         Part { is_missing: true, ..self.part(title, &["missing".to_owned()]) }
@@ -93,6 +93,7 @@ impl<'a> Inventory<'a> {
         match &found.spec {
             Spec::Vpc(vpc) => Some(vpc.cidr.to_string()),
             Spec::Subnet(subnet) => Some(subnet.cidr.to_string()),
+            Spec::Instance(instance) if !instance.running => Some("stopped".to_owned()),
             Spec::Instance(instance) if are_addresses_known => Some(instance.address.to_string()),
             Spec::InternetGateway(gateway) if gateway.vpc.is_none() => Some("detached".to_owned()),
             Spec::LoadBalancer(balancer) => {

@@ -6,14 +6,13 @@
 use std::collections::BTreeMap;
 
 use ipnet::IpNet;
-use packets::{PacketBlock, PacketSet, all_addresses};
 
 use super::drawing::scene::{Label, Link, Origin, Part, Scene, Tone};
 use super::findings::{NumberedFinding, PacketPath};
 use super::parts::Inventory;
 use crate::network::ProtocolPorts;
 use crate::verify::layers::groups::RuleTraffic;
-use crate::verify::layers::routes::packets_to;
+use crate::verify::layers::routes::{packets_from, packets_to};
 use crate::verify::matrix::{Role, Source, SourceKind, TrafficEntry, TrafficMatrix, TrafficState, ports_label};
 
 /// The most notes about ports. Another note refers to the matrix for the rest.
@@ -39,14 +38,13 @@ pub(super) fn add(
     let mut wiring = Wiring { scene, inventory, matrix, senders: BTreeMap::new() };
     for entry in &matrix.entries {
         if wiring.is_worth_showing(entry) {
-            wiring.add_entry(entry, label_and_place_finding(entry, findings));
+            wiring.add_entry(entry, findings);
         }
     }
     for finding in findings.iter_mut().filter(|finding| !finding.is_placed) {
         finding.is_placed = wiring.add_packet(finding);
     }
 
-    wiring.add_s3_endpoint();
     wiring.add_senders();
     wiring.add_notes();
 }
@@ -54,7 +52,7 @@ pub(super) fn add(
 /// Returns an entry's label, with the number of the first finding about its ports. That finding is marked as placed, so
 /// that it is not drawn a second time.
 fn label_and_place_finding(entry: &TrafficEntry, findings: &mut [NumberedFinding<'_>]) -> Label {
-    let is_dropped = matches!(entry.state, TrafficState::Unrouted | TrafficState::Filtered | TrafficState::Blocked);
+    let is_dropped = entry.state.is_dropped();
     let mut label = Label { text: entry.ports.clone(), is_dropped, ..Label::default() };
     if !entry.state.is_violation() {
         return Label { tone: if is_dropped { Tone::Idle } else { Tone::Normal }, ..label };
@@ -82,7 +80,7 @@ fn closest_finding(entry: &TrafficEntry, findings: &[NumberedFinding<'_>]) -> Op
         if let Some(path) = &finding.path
             && path.is_about(entry)
         {
-            if entry.packets.contains(&path.request) {
+            if entry.contains(&path.request) {
                 return Some(index);
             }
             first_about_ports = first_about_ports.or(Some(index));
@@ -143,51 +141,51 @@ impl Wiring<'_> {
         })
     }
 
-    fn add_entry(&mut self, entry: &TrafficEntry, label: Label) {
+    fn add_entry(&mut self, entry: &TrafficEntry, findings: &mut [NumberedFinding<'_>]) {
         let kind = self.matrix.sources[entry.source].kind;
         let link = match (entry.to, kind) {
-            (Role::Outbound, _) => return self.add_outbound(entry, &label),
-            (Role::Nodes, SourceKind::Balancer) => return self.add_forwarded(entry, &label),
+            (Role::Outbound, _) => return self.add_outbound(entry, findings),
+            (Role::Nodes, SourceKind::Balancer) => return self.add_forwarded(entry, findings),
             (Role::Nodes, SourceKind::Nodes) => Link::Peers,
             (Role::Nodes, _) => Link::ToNodes(origin(kind)),
             (Role::LoadBalancer, _) => Link::ToBalancer(origin(kind)),
         };
-        self.add_from(entry.source, link, label);
+        self.add_from(entry.source, link, label_and_place_finding(entry, findings));
     }
 
-    /// Adds a label to each zone's wire from the load balancer. A violation appears only in the zones that it affects.
-    fn add_forwarded(&mut self, entry: &TrafficEntry, label: &Label) {
+    /// Labels each zone's wire from the load balancer with the state of that zone's packets.
+    fn add_forwarded(&mut self, entry: &TrafficEntry, findings: &mut [NumberedFinding<'_>]) {
         for (index, zone) in self.inventory.network.zones().iter().enumerate() {
-            let affects_zone = || entry.packets.overlaps(&packets_to(vec![zone.private.into()]));
-            if !entry.state.is_violation() || affects_zone() {
-                self.add_label(Link::Forward(index), label.clone());
-            } else if entry.state == TrafficState::Blocked {
-                // The traffic is blocked only in other zones, so this zone shows it as working.
-                self.add_label(Link::Forward(index), Label { text: label.text.clone(), ..Label::default() });
+            if let Some(part) = entry.within(&packets_to(vec![zone.private.into()])) {
+                self.add_label(Link::Forward(index), label_and_place_finding(&part, findings));
             }
         }
     }
 
-    /// Labels each zone's wire to its NAT gateway, or to the VPC endpoints if the network is offline. A violation
-    /// appears only in the zones that it affects. An existing VPC has a single wire, to the AWS services.
-    fn add_outbound(&mut self, entry: &TrafficEntry, label: &Label) {
+    /// Labels the wire to the S3 endpoint, and each zone's wire to its NAT gateway, or to the VPC endpoints if the
+    /// network is offline. An existing VPC has a single wire, to the AWS services.
+    fn add_outbound(&mut self, entry: &TrafficEntry, findings: &mut [NumberedFinding<'_>]) {
         let network = self.inventory.network;
         if network.vpc_id().is_some() {
-            return self.add_label(Link::Services, label.clone());
+            return self.add_label(Link::Services, label_and_place_finding(entry, findings));
         }
 
-        let working = Label { text: label.text.clone(), ..Label::default() };
+        let to_s3 = &self.matrix.to_s3_endpoint;
+        if entry.ports == "tcp/443"
+            && let Some(part) = entry.within(to_s3)
+        {
+            self.add_label(Link::Services, label_and_place_finding(&part, findings));
+        }
         for (index, zone) in network.zones().iter().enumerate() {
-            let from_zone = PacketSet::of(&[PacketBlock::between(vec![zone.private.into()], all_addresses())]);
-            if entry.state.is_violation() && entry.packets.overlaps(&from_zone) {
-                self.add_label(Link::Egress(index), label.clone());
-            } else if network.is_offline() {
-                self.add_label(Link::Egress(index), working.clone());
+            let Some(part) = entry.within(&packets_from(vec![zone.private.into()]).difference(to_s3)) else { continue };
+            let label = label_and_place_finding(&part, findings);
+            if part.state != TrafficState::Allowed || network.is_offline() {
+                self.add_label(Link::Egress(index), label);
             } else if self.inventory.nat_zone(zone).is_some() {
                 // An empty label draws the wire to the NAT gateway without text. The ports appear once, on the wire
                 // from there to the internet.
                 self.add_label(Link::Egress(index), Label::default());
-                self.add_label(Link::Uplink, working.clone());
+                self.add_label(Link::Uplink, label);
             }
         }
     }
@@ -252,13 +250,6 @@ impl Wiring<'_> {
             known.finding = known.finding.or(label.finding);
         } else {
             labels.push(label);
-        }
-    }
-
-    fn add_s3_endpoint(&mut self) {
-        let exists = self.scene.services.as_ref().is_some_and(|endpoint| !endpoint.is_missing);
-        if exists && self.inventory.network.vpc_id().is_none() {
-            self.add_label(Link::Services, Label { text: "tcp/443".to_owned(), ..Label::default() });
         }
     }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ipnet::IpNet;
 use packets::{PacketSet, all_addresses};
 
-use super::checks::{DENIED, LIMITED_SOURCES, RULES_ARE_KNOWN};
+use super::checks::{DATABASE, DENIED, LIMITED_SOURCES, RULES_ARE_KNOWN};
 use super::inventory::SENSITIVE;
 use super::masks::{mask_name, select_masked};
 use super::opening::PORT_CLASSES;
@@ -19,10 +19,13 @@ use crate::verify::finding::{Finding, FindingStatus, Severity, TrafficPart};
 use crate::verify::layers::groups::RuleTraffic;
 
 /// Packets that a waiver or a baseline entry accepts.
+#[derive(Clone)]
 pub(in crate::verify) struct Grant<'a> {
     check: &'a str,
     peers: GrantedPeers<'a>,
     packets: PacketSet,
+    /// The packets that the entry names, on the ports of any check.
+    named: PacketSet,
 }
 
 /// The peers from which a grant accepts its packets.
@@ -49,6 +52,17 @@ pub(in crate::verify) struct GrantEffect {
 impl Grant<'_> {
     /// Removes the granted packets from a finding, and lowers its severity to that of the remaining packets.
     pub(in crate::verify) fn apply(&self, finding: &mut Finding) -> GrantEffect {
+        match &finding.traffic {
+            // Which further ports belong to this check depends on the finding's group.
+            Some(traffic) if self.check == DATABASE.id => {
+                let packets = self.packets.union(&self.named.intersection(&traffic.to_databases));
+                Self { packets, ..self.clone() }.remove_packets(finding)
+            }
+            _ => self.remove_packets(finding),
+        }
+    }
+
+    fn remove_packets(&self, finding: &mut Finding) -> GrantEffect {
         let Some(traffic) = &mut finding.traffic else { return GrantEffect::default() };
         let mut has_removed_packets = false;
         let mut is_used = false;
@@ -124,19 +138,22 @@ fn class_ports(check: &str) -> Option<&'static PacketSet> {
     PORT_CLASSES.iter().find(|(known, _)| known.id == check).map(|(_, ports)| ports)
 }
 
-fn within_class(check: &str, packets: PacketSet) -> PacketSet {
-    match class_ports(check) {
-        Some(ports) => packets.intersection(ports),
-        None => packets,
-    }
+/// Grants those of the `named` packets that belong to the check.
+fn within_class<'a>(check: &'a str, peers: GrantedPeers<'a>, named: PacketSet) -> Grant<'a> {
+    let packets = class_ports(check).map_or_else(|| named.clone(), |ports| named.intersection(ports));
+    Grant { check, peers, packets, named }
 }
 
-/// The packets that a check and an explicit range stand for. Release 0.3.0 reported a whole range under its most
+/// Grants the packets that a check and an explicit range stand for. Release 0.3.0 reported a whole range under its most
 /// severe check, so naming that check accepts the whole range.
-fn range_packets(check: &str, range: &RuleTraffic) -> PacketSet {
-    let packets = to_set([range]);
-    let most_severe = PORT_CLASSES.iter().find(|(_, ports)| ports.overlaps(&packets));
-    if most_severe.is_some_and(|(known, _)| known.id == check) { packets } else { within_class(check, packets) }
+fn range_grant<'a>(check: &'a str, range: &RuleTraffic) -> Grant<'a> {
+    let grant = within_class(check, GrantedPeers::Any, to_set([range]));
+    let most_severe = PORT_CLASSES.iter().find(|(_, ports)| ports.overlaps(&grant.named));
+    if most_severe.is_some_and(|(known, _)| known.id == check) {
+        Grant { packets: grant.named.clone(), ..grant }
+    } else {
+        grant
+    }
 }
 
 /// Splits `GROUP/PORTS` into the group and its traffic. The suffix `/ipv6` selects IPv6 sources, and `/own` marks an
@@ -195,12 +212,13 @@ impl<'a> WaiverGrants<'a> {
             None if check == LIMITED_SOURCES.id => (GrantedPeers::Few, PacketSet::all()),
             None => (GrantedPeers::Any, PacketSet::all()),
         };
-        let grant = |packets: &PacketSet| Grant {
+        let limit = |grant: &Grant<'_>| Grant {
             check,
             peers: peers.clone(),
-            packets: packets.intersection(&from_waived_sources),
+            packets: grant.packets.intersection(&from_waived_sources),
+            named: grant.named.intersection(&from_waived_sources),
         };
-        Self(readings.iter().map(|(group, packets)| (*group, grant(packets))).collect())
+        Self(readings.iter().map(|(group, grant)| (*group, limit(grant))).collect())
     }
 
     /// The grants that name the finding's group.
@@ -215,12 +233,12 @@ impl<'a> WaiverGrants<'a> {
 
 /// Returns each group that a waiver's resource may name, with the packets that it then selects. The resource is `GROUP`
 /// or `GROUP/PORTS`, and starts with `CHECK/` if it is a whole fingerprint.
-fn resource_readings<'a>(check: &str, resource: &'a str) -> Vec<(&'a str, PacketSet)> {
+fn resource_readings<'a>(check: &'a str, resource: &'a str) -> Vec<(&'a str, Grant<'a>)> {
     let resource = resource.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or(resource);
-    let mut readings = vec![(resource, within_class(check, PacketSet::all()))];
+    let mut readings = vec![(resource, within_class(check, GrantedPeers::Any, PacketSet::all()))];
     if may_select_ports(check, resource) {
         let ranges = split_ports(resource, all_addresses()).into_iter();
-        readings.extend(ranges.map(|(group, range)| (group, range_packets(check, &range))));
+        readings.extend(ranges.map(|(group, range)| (group, range_grant(check, &range))));
     }
     readings
 }
@@ -271,7 +289,7 @@ fn unrecorded_grants<'a>(check: &'a str, item: &str, range: &RuleTraffic) -> Vec
     if item.contains(SENSITIVE) {
         return Vec::new();
     }
-    vec![Grant { check, peers: GrantedPeers::Any, packets: range_packets(check, range) }]
+    vec![range_grant(check, range)]
 }
 
 /// Parses records such as `tcp/22 from 192.0.2.0/24`. An unreadable record grants nothing. A peer that is recorded by
@@ -299,10 +317,8 @@ fn plain_grants<'a>(check: &'a str, records: &[(&'a str, &'a str)], families: &[
         by_peer.entry(granted_peer).or_default().extend(traffic);
     }
 
-    let grants = by_peer.into_iter().map(|(peer, traffic)| Grant {
-        check,
-        peers: peer.map_or(GrantedPeers::Any, GrantedPeers::Named),
-        packets: within_class(check, to_set(&traffic)),
+    let grants = by_peer.into_iter().map(|(peer, traffic)| {
+        within_class(check, peer.map_or(GrantedPeers::Any, GrantedPeers::Named), to_set(&traffic))
     });
     grants.collect()
 }
@@ -316,7 +332,7 @@ fn masked_grants<'a>(check: &'a str, records: &[(&'a str, &'a str)], families: &
 
     let grants = masks_by_ports.into_iter().filter_map(|(ports, masks)| {
         let traffic = with_sources(&RuleTraffic::from_ports_label(ports)?, families.to_vec());
-        Some(Grant { check, peers: GrantedPeers::Masked(masks), packets: within_class(check, to_set([&traffic])) })
+        Some(within_class(check, GrantedPeers::Masked(masks), to_set([&traffic])))
     });
     grants.collect()
 }

@@ -360,6 +360,21 @@ pub(super) fn unmatched_names<'r>(index: &InventoryIndex<'_>, rows: &'r [DeniedR
     names.into_iter().filter(|name| *name != "*" && index.named(name).is_empty()).collect()
 }
 
+/// The names in exceptions that match no group. Such an exception allows nothing, so it hides no violation.
+pub(super) fn unmatched_exception_names<'r>(index: &InventoryIndex<'_>, rows: &'r [DeniedRow]) -> Vec<&'r String> {
+    let mut names = BTreeSet::new();
+    for exception in rows.iter().flat_map(|row| &row.except) {
+        names.extend(&exception.to);
+        if let Some(DeniedSource::Group(from)) = &exception.from {
+            names.insert(from);
+        }
+    }
+    let is_looked_up = |name: &String| index.inventory.looked_up_names.values().any(|known| known == name);
+    // An id also matches a group of another stack, and an empty name has its own warning.
+    names.retain(|name| !name.is_empty() && *name != "*" && !name.starts_with("sg-") && !is_looked_up(name));
+    names.into_iter().filter(|name| index.named(name).is_empty()).collect()
+}
+
 pub(super) fn unmatched_name_finding(name: &str) -> Finding {
     let resource = FindingSubject { kind: None, id: name.to_owned(), name: String::new() };
     DENIED.finding(resource, &[name], &ExposureDefect::NoSuchGroup { name })

@@ -17,6 +17,7 @@ use super::rules::{ParsedRule, Redaction, parse_rules, subtract};
 use super::sets::{IpFamily, NON_PUBLIC, to_rows, to_set, with_sources};
 use crate::resource::Direction;
 use crate::verify::layers::groups::RuleTraffic;
+use crate::verify::layers::internet::is_internet;
 
 /// The members that a plan newly exposes to the rules of one group.
 pub(super) struct GroupExposure<'a> {
@@ -42,6 +43,7 @@ pub(super) fn unseen_groups<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str,
     for member in index.places.values().flatten() {
         let is_public = member.has_public_ipv4 == Some(true)
             || member.has_public_ipv6 == Some(true)
+            || index.inventory.launches.unjoined.contains(&member.place)
             || index.forwarded.contains_key(member.place.as_str());
         let may_use_unseen_group = member.groups.as_ref().is_none_or(|ids| ids.iter().any(|id| index.is_unseen(id)));
         if is_public && may_use_unseen_group {
@@ -211,7 +213,7 @@ impl<'a> MemberComparison<'a> {
             let gains_unseen_group = ids.iter().any(|id| self.index.is_unseen(id) && !old_ids.contains(id));
             let was_attached = has_known_groups && !gains_unseen_group;
             groups.push(MemberGroup { group, was_attached, reach: reach.clone() });
-        } else if !has_known_groups {
+        } else if !has_known_groups && !self.is_in_other_stack(place) {
             // Any group of the plan may be among the unknown ones.
             let possible = self.packets_to_unknown_groups(interfaces);
             if !possible.is_empty() {
@@ -220,6 +222,11 @@ impl<'a> MemberComparison<'a> {
             }
         }
         groups
+    }
+
+    /// Whether `place` is a listener all of whose untraced paths lead through another stack.
+    fn is_in_other_stack(&self, place: &str) -> bool {
+        self.index.forwarded.get(place).is_some_and(|paths| paths.iter().all(|path| path.leaves_input))
     }
 
     /// Returns the packets that may reach interfaces whose groups are unknown. A load balancer's unknown targets are
@@ -280,11 +287,15 @@ fn exposed_parts<'a>(place: &str, rule: &ParsedRule<'a>, reach: &Reach, ignored:
     parts
 }
 
-/// Narrows a rule to some of its public packets. It keeps its private sources on the same ports, so that `0.0.0.0/0` is
-/// not shown as a long list of the blocks around the private ranges.
+/// Narrows a rule to some of its public packets. It keeps its private sources on the ports that the internet reaches,
+/// so that `0.0.0.0/0` is not shown as a long list of the blocks around the private ranges.
 fn narrow_rule<'a>(rule: &ParsedRule<'a>, public: &PacketSet) -> Vec<ParsedRule<'a>> {
     let admitted = to_set([&rule.form]);
-    let same_ports: Vec<_> = to_rows(public).iter().map(|row| with_sources(row, families_of(row))).collect();
+    let same_ports: Vec<_> = to_rows(public)
+        .iter()
+        .filter(|row| is_internet(&row.remotes, &[]))
+        .map(|row| with_sources(row, families_of(row)))
+        .collect();
     let private = admitted.intersection(&NON_PUBLIC).intersection(&to_set(&same_ports));
 
     let kept = public.union(&private);
@@ -293,6 +304,20 @@ fn narrow_rule<'a>(rule: &ParsedRule<'a>, public: &PacketSet) -> Vec<ParsedRule<
         return vec![rule.clone()];
     }
     to_rows(&kept).into_iter().map(|form| ParsedRule { form, ..rule.clone() }).collect()
+}
+
+/// Narrows the rules of which only some senders reach a member, such as the office that a load balancer admits.
+pub(super) fn limit_senders<'a>(rules: &[ParsedRule<'a>], reach: &PacketSet) -> Vec<ParsedRule<'a>> {
+    let mut limited = Vec::new();
+    for rule in rules {
+        let reaching = to_set([&rule.form]).intersection(reach).difference(&NON_PUBLIC);
+        if !rule.has_addresses() || to_rows(&reaching).iter().all(|row| is_internet(&row.remotes, &[])) {
+            limited.push(rule.clone());
+        } else {
+            limited.extend(narrow_rule(rule, &reaching));
+        }
+    }
+    limited
 }
 
 fn families_of(row: &RuleTraffic) -> Vec<IpNet> {

@@ -13,7 +13,7 @@ use super::checks::{DATABASE, LIMITED_SOURCES, RULES_ARE_KNOWN};
 use super::index::InventoryIndex;
 use super::inventory::{GroupMember, InventoryGroup, unidentified_label};
 use super::masks::{mask_block, mask_name};
-use super::opening::{Opening, find_openings, is_public};
+use super::opening::{Opening, configured_database_packets, find_openings, is_public};
 use super::rules::{AdmittedTraffic, ParsedRule, Redaction, RulePeer};
 use super::sets::{IpFamily, clip, describe_sources, to_rows, to_set, with_sources};
 use crate::verify::defects::ExposureDefect;
@@ -36,7 +36,8 @@ pub(super) struct GroupReview<'a> {
 
 impl<'a> GroupReview<'a> {
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let openings = find_openings(self.rules.iter().filter(|rule| rule.has_known_addresses()));
+        let openings =
+            find_openings(self.rules.iter().filter(|rule| rule.has_known_addresses()), &self.database_packets());
 
         // If a rule's packets would be only informational even if they arrived, an unknown path changes nothing. Such a
         // rule is treated as known.
@@ -71,7 +72,14 @@ impl<'a> GroupReview<'a> {
             severity: parts.iter().map(|part| part.severity).max().unwrap_or(finding.severity),
             because: rule_names.into_iter().chain(members).map(str::to_owned).collect(),
             location,
-            traffic: Some(Box::new(FindingTraffic { labels, name: self.group.name.clone(), parts, records, sources })),
+            traffic: Some(Box::new(FindingTraffic {
+                labels,
+                name: self.group.name.clone(),
+                parts,
+                records,
+                sources,
+                to_databases: self.database_packets(),
+            })),
             ..finding
         }
     }
@@ -83,6 +91,10 @@ impl<'a> GroupReview<'a> {
         let mut candidates =
             members.iter().copied().chain(widest.map(|rule| rule.place)).chain([self.group.label.as_str()]);
         candidates.find_map(|place| locations.get(place)).cloned()
+    }
+
+    fn database_packets(&self) -> PacketSet {
+        configured_database_packets(&self.index.database_ports(&self.group.id))
     }
 
     fn members(&self) -> &[&'a GroupMember] {
@@ -208,7 +220,8 @@ impl<'a> GroupReview<'a> {
             }
         }
 
-        let worst_openings = find_openings(self.rules.iter().filter(|rule| rule.has_addresses()));
+        let worst_openings =
+            find_openings(self.rules.iter().filter(|rule| rule.has_addresses()), &self.database_packets());
         let mut findings = Vec::new();
         for (what, rules) in by_cause {
             let worst_traffic =

@@ -5,6 +5,7 @@
 //! That is how a web service is meant to work, so only administration and database ports are relayed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use ipnet::IpNet;
 use packets::{PacketSet, all_addresses};
@@ -18,12 +19,17 @@ use super::sets::{ALL_PORTS, IpFamily, from_sources, sources_of, to_set, with_so
 use crate::resource::Direction;
 use crate::verify::layers::groups::RuleTraffic;
 
+/// Stands for a load balancer that the input lacks.
+static UNSEEN_BALANCER: LazyLock<GroupMember> = LazyLock::new(GroupMember::default);
+
 /// The way from one listener to one target.
 pub(super) struct ForwardedPath<'a> {
     pub(super) listener: &'a Listener,
     /// The load balancer in each of its subnets.
     pub(super) balancer: Vec<&'a GroupMember>,
     pub(super) preserves_client_address: bool,
+    /// Whether the load balancer or the target is in another stack, so that the plan's groups say nothing about it.
+    pub(super) leaves_input: bool,
     target_port: Option<u16>,
     /// The packets that the load balancer's own groups admit.
     admitted: Reach,
@@ -33,6 +39,8 @@ pub(super) struct ForwardedPath<'a> {
 struct Target<'a> {
     /// `None` if the input lacks the target.
     place: Option<&'a str>,
+    /// Whether the target belongs to another stack, rather than being unknown until the apply.
+    is_foreign: bool,
     settings: TargetGroup,
 }
 
@@ -63,26 +71,27 @@ impl ForwardedPath<'_> {
 }
 
 /// Returns the paths from the internet, by their target's place: its AWS id or Terraform address. A listener has no
-/// path if its load balancer is internal or missing from the input.
+/// path if its load balancer is internal.
 pub(super) fn find_paths<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Vec<ForwardedPath<'a>>> {
     let forwarding = &index.inventory.forwarding;
     let mut paths: BTreeMap<&str, Vec<ForwardedPath<'a>>> = BTreeMap::new();
     for listener in &forwarding.listeners {
-        let Some(balancer_place) = forwarding.places.get(&listener.balancer) else { continue };
-        let balancer = index.interfaces(balancer_place);
-        let Some(interface) = balancer.first() else { continue };
+        let visible = visible_balancer(index, listener);
+        let balancer = if visible.is_empty() { vec![&*UNSEEN_BALANCER] } else { visible.clone() };
+        let interface = balancer[0];
         let is_internal = interface.has_public_ipv4 == Some(false);
         if is_internal {
             continue;
         }
 
         let admitted = admitted_by_balancer(index, interface);
-        for Target { place, settings } in targets_of(forwarding, listener) {
-            // The path to a target that the input lacks is filed under the listener itself.
-            let known_target = place.filter(|place| !index.interfaces(place).is_empty());
+        for Target { place, is_foreign, settings } in targets_of(forwarding, listener) {
+            // A path of which the input lacks an end is filed under the listener itself.
+            let known_target = place.filter(|place| !visible.is_empty() && !index.interfaces(place).is_empty());
             paths.entry(known_target.unwrap_or(&listener.place)).or_default().push(ForwardedPath {
                 listener,
-                balancer: balancer.to_vec(),
+                balancer: balancer.clone(),
+                leaves_input: is_foreign || visible.is_empty(),
                 preserves_client_address: settings.preserves_client_address,
                 target_port: settings.port,
                 admitted: admitted.clone(),
@@ -92,24 +101,44 @@ pub(super) fn find_paths<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Ve
     paths
 }
 
+/// Returns the interfaces of a listener's load balancer. A public one that is only looked up counts only if the input
+/// also has its groups, which decide who its clients are.
+pub(super) fn visible_balancer<'a>(index: &InventoryIndex<'a>, listener: &Listener) -> Vec<&'a GroupMember> {
+    let forwarding = &index.inventory.forwarding;
+    if let Some(place) = forwarding.places.get(&listener.balancer) {
+        return index.interfaces(place).to_vec();
+    }
+    let interfaces = forwarding.looked_up_balancers.get(&listener.balancer).into_iter().flatten();
+    let has_visible_groups = |one: &GroupMember| one.groups.iter().flatten().all(|id| !index.is_unseen(id));
+    interfaces.filter(|one| one.has_public_ipv4 == Some(false) || has_visible_groups(one)).collect()
+}
+
 /// Returns a listener's targets, with `place: None` for those that the input lacks. A target group that the input lacks
 /// is assumed to use the listener's port.
 fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target<'a>> {
     let assumed = TargetGroup { port: listener.port, preserves_client_address: true };
-    let Some(ids) = &listener.target_groups else { return vec![Target { place: None, settings: assumed }] };
+    let Some(ids) = &listener.target_groups else {
+        return vec![Target { place: None, is_foreign: false, settings: assumed }];
+    };
 
     let mut targets = Vec::new();
     for id in ids {
-        let settings = forwarding.target_groups.get(id).copied().unwrap_or(assumed);
+        let settings =
+            forwarding.target_groups.get(id).or(forwarding.looked_up_target_groups.get(id)).copied().unwrap_or(assumed);
         let count_before = targets.len();
         for registration in forwarding.registrations.iter().filter(|registration| registration.target_group == *id) {
             let place = registration.target.as_ref().and_then(|target| forwarding.places.get(target));
             let port = registration.own_port.or(settings.port);
-            targets.push(Target { place: place.map(String::as_str), settings: TargetGroup { port, ..settings } });
+            let is_foreign = registration.target.is_some() && place.is_none();
+            targets.push(Target {
+                place: place.map(String::as_str),
+                is_foreign,
+                settings: TargetGroup { port, ..settings },
+            });
         }
         // A target group without registrations is assumed to get its targets from outside the input.
         if targets.len() == count_before {
-            targets.push(Target { place: None, settings });
+            targets.push(Target { place: None, is_foreign: true, settings });
         }
     }
     targets

@@ -55,8 +55,7 @@ impl<'a> InventoryIndex<'a> {
         for id in member.groups.iter().flatten() {
             self.members.entry(id).or_default().push(member);
         }
-        let is_anything_known = member.groups.is_some() || member.has_public_ipv4.is_some();
-        if is_anything_known {
+        if !member.is_placeholder() {
             self.places.entry(&member.place).or_default().push(member);
         }
     }
@@ -93,6 +92,15 @@ impl<'a> InventoryIndex<'a> {
     /// Whether the input lacks the group with this id, or has only some of its rules.
     pub(super) fn is_unseen(&self, id: &str) -> bool {
         self.group(id).is_none_or(|group| group.is_foreign)
+    }
+
+    /// The configured ports of the databases that use a group.
+    pub(super) fn database_ports(&self, group: &str) -> Vec<u16> {
+        self.members(group)
+            .iter()
+            .filter_map(|member| self.inventory.database_ports.get(&member.place))
+            .copied()
+            .collect()
     }
 
     /// The members that are known to use a group.

@@ -49,6 +49,12 @@ pub struct Inventory {
     /// The listeners of network load balancers, and their targets.
     #[doc(hidden)]
     pub forwarding: Forwarding,
+    /// The launch templates, and the users whose template is in no resource of their own configuration.
+    #[doc(hidden)]
+    pub launches: Launches,
+    /// The configured port of each database, by its place.
+    #[doc(hidden)]
+    pub database_ports: BTreeMap<String, u16>,
     /// The names of the groups that data sources look up, by id.
     #[doc(hidden)]
     pub looked_up_names: BTreeMap<String, String>,
@@ -170,6 +176,13 @@ pub struct GroupMember {
     pub has_public_ipv6: Option<bool>,
 }
 
+impl GroupMember {
+    /// Whether nothing is known but that the resource may use any group.
+    pub(crate) const fn is_placeholder(&self) -> bool {
+        self.groups.is_none() && self.has_public_ipv4.is_none()
+    }
+}
+
 /// Whether a resource has, or will get, a public address of one family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Addressing {
@@ -199,6 +212,64 @@ impl Addressing {
     }
 }
 
+/// What is needed to join launch templates and their users across stacks.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Launches {
+    pub(crate) templates: Vec<LaunchTemplate>,
+    pub(crate) users: Vec<TemplateUser>,
+    pub(crate) subnets: BTreeMap<String, SubnetAddressing>,
+    /// The places of the templates and users whose other half is not in the input.
+    pub(crate) unjoined: BTreeSet<String>,
+}
+
+/// The addresses that a subnet gives to new instances.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SubnetAddressing {
+    pub(crate) ipv4: Addressing,
+    pub(crate) ipv6: Addressing,
+}
+
+/// What a launch template or its user says about new instances. An empty list is unset.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct LaunchSettings {
+    pub(crate) groups: Option<Vec<String>>,
+    pub(crate) subnets: Option<Vec<String>>,
+    /// Here, `None` leaves the choice to the template or the subnet.
+    pub(crate) ipv4: Option<Addressing>,
+    pub(crate) ipv6: Addressing,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct LaunchTemplate {
+    pub(crate) place: String,
+    pub(crate) id: Option<String>,
+    pub(crate) name: Option<String>,
+    pub(crate) is_looked_up: bool,
+    /// Whether a resource of the same configuration launches from it.
+    pub(crate) has_local_user: bool,
+    pub(crate) settings: LaunchSettings,
+}
+
+impl LaunchTemplate {
+    /// Stands for a template that the input lacks.
+    pub(crate) fn unseen(name: Option<&String>) -> Self {
+        let place = name.cloned().unwrap_or_default();
+        let groups = Some(vec![format!("the groups of {place}")]);
+        let settings =
+            LaunchSettings { groups, subnets: None, ipv4: Some(Addressing::Unknown), ipv6: Addressing::Private };
+        Self { place, id: None, name: None, is_looked_up: true, has_local_user: false, settings }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TemplateUser {
+    pub(crate) place: String,
+    pub(crate) template_id: Option<String>,
+    pub(crate) template_name: Option<String>,
+    pub(crate) settings: LaunchSettings,
+}
+
 /// The listeners and targets of network load balancers. They refer to each other by id, also across stacks.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -208,6 +279,9 @@ pub struct Forwarding {
     pub(crate) registrations: Vec<TargetRegistration>,
     /// The places of members, by each id, name or address through which a listener or a registration may name them.
     pub(crate) places: BTreeMap<String, String>,
+    /// The load balancers of data sources, by id. They are no members, because the input does not manage them.
+    pub(crate) looked_up_balancers: BTreeMap<String, Vec<GroupMember>>,
+    pub(crate) looked_up_target_groups: BTreeMap<String, TargetGroup>,
 }
 
 /// One protocol of a listener that forwards connections.
@@ -215,6 +289,7 @@ pub struct Forwarding {
 pub(crate) struct Listener {
     /// The listener's address. The member with this place stands for the targets that are not known.
     pub(crate) place: String,
+    /// The id of its load balancer; empty if that is not known.
     pub(crate) balancer: String,
     pub(crate) protocol: u8,
     pub(crate) port: Option<u16>,

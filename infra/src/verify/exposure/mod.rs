@@ -28,14 +28,14 @@ mod tests;
 #[doc(hidden)]
 pub use self::{aws_cli::read_described_groups, changes::list_changes};
 
-use self::arrival::ArrivalTracer;
+use self::arrival::{ArrivalTracer, PublicMembers};
 use self::checks::{ALL, INPUT_IS_COMPLETE, RULES_ARE_KNOWN};
 use self::exposed::GroupExposure;
 use self::findings::GroupReview;
 use self::index::InventoryIndex;
 use self::inventory::{InputGap, Inventory, InventoryGroup};
 use self::rules::{Redaction, parse_rules, subtract};
-use super::defects::{ExposureDefect, UndeterminedReason, list_truncated};
+use super::defects::{ExposureDefect, UndeterminedReason};
 use super::explanation::Explanation;
 use super::finding::{
     CheckOutcome, CheckResult, Finding, FindingStatus, FindingSubject, Severity, VerifyReport, VerifyVerdict,
@@ -84,10 +84,12 @@ pub fn unseen_group_notes(inventory: &Inventory, rows: &[DeniedRow], only_change
     let mut notes = Vec::new();
     if only_changes {
         for place in exposed::exposed_through_unseen_groups(&index, &prior) {
-            notes.push(unseen_exposure_note(inventory, place));
+            notes.push(unseen_exposure_note(&index, &place));
         }
     }
 
+    // All names are listed, because a misspelled one must not hide behind those of other stacks.
+    let join = |names: Vec<&String>| names.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ");
     let mut names = denied::unmatched_names(&index, rows);
     // A group that only the prior state has is deleted by this plan, so it does not belong to another stack.
     names.retain(|name| prior.named(name).is_empty());
@@ -95,18 +97,32 @@ pub fn unseen_group_notes(inventory: &Inventory, rows: &[DeniedRow], only_change
         notes.push(format!(
             "`denied` names groups that are not in this input, so those rows are not checked here: {}; --strict fails \
             in this case",
-            list_truncated(&names)
+            join(names)
         ));
+    }
+
+    let names = denied::unmatched_exception_names(&index, rows);
+    if !names.is_empty() {
+        notes.push(format!("`except` names groups that are not in this input: {}", join(names)));
     }
     notes
 }
 
-fn unseen_exposure_note(inventory: &Inventory, place: String) -> String {
-    let is_listener = inventory.forwarding.listeners.iter().any(|listener| listener.place == place);
-    let exposed = if is_listener { format!("the targets of {place}") } else { place };
+fn unseen_exposure_note(index: &InventoryIndex<'_>, place: &str) -> String {
+    let Inventory { forwarding, launches, .. } = index.inventory;
+    let path = match forwarding.listeners.iter().find(|listener| listener.place == place) {
+        Some(listener) if forwarding::visible_balancer(index, listener).is_empty() => {
+            format!("the targets of {place} through a load balancer or security groups")
+        }
+        Some(_) => format!("the targets of {place} through security groups"),
+        None if !launches.unjoined.contains(place) => format!("{place} through security groups"),
+        None if launches.users.iter().any(|user| user.place == place) => {
+            format!("{place} through a launch template and security groups")
+        }
+        None => format!("the security groups of {place} through instances"),
+    };
     format!(
-        "the plan exposes {exposed} through security groups that it does not show, so their rules are not \
-        checked; --strict fails in this case"
+        "the plan exposes {path} that it does not show, so their rules are not checked; --strict fails in this case"
     )
 }
 
@@ -190,7 +206,8 @@ fn review_exposure<'a>(
     exposure: GroupExposure<'a>,
 ) -> GroupReview<'a> {
     let GroupExposure { group, rules, members, redaction } = exposure;
-    let exposed = members.iter().flat_map(|member| member.interfaces.clone()).collect();
+    let exposed: Vec<_> = members.iter().flat_map(|member| member.interfaces.clone()).collect();
+    let rules = exposed::limit_senders(&rules, &tracer.reach(&exposed, PublicMembers::Possible).possible);
     let examined = members.into_iter().flat_map(|member| member.rules).collect();
     GroupReview { index, tracer, group, exposed, rules, examined, redaction }
 }

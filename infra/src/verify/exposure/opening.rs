@@ -68,7 +68,10 @@ const DATABASE_PORTS: [(u16, &str); 21] = [
 ];
 
 /// A partition of all packets by the check that reports them, most severe first.
-pub(super) static PORT_CLASSES: LazyLock<[(Explanation, PacketSet); 4]> = LazyLock::new(|| {
+type PortClasses = [(Explanation, PacketSet); 4];
+
+/// The classes of the well-known ports.
+pub(super) static PORT_CLASSES: LazyLock<PortClasses> = LazyLock::new(|| {
     let traffic = |protocol, ports| RuleTraffic { protocols: protocol..=protocol, ports, remotes: all_addresses() };
     let administration = to_set(&ADMINISTRATION_PORTS.map(|(port, _)| traffic(TCP, port..=port)));
     let database = to_set(&DATABASE_PORTS.map(|(port, _)| traffic(TCP, port..=port)));
@@ -101,17 +104,33 @@ pub(super) fn is_public(block: &IpNet) -> bool {
     !NON_PUBLIC_BLOCKS.iter().any(|reserved| reserved.contains(block))
 }
 
-/// Returns what the rules open to public addresses.
-pub(super) fn find_openings<'a>(rules: impl Iterator<Item = &'a ParsedRule<'a>>) -> Vec<Opening<'a>> {
+/// Returns the packets to those of the configured ports of databases that are not well-known ports.
+pub(super) fn configured_database_packets(ports: &[u16]) -> PacketSet {
+    let traffic =
+        ports.iter().map(|&port| RuleTraffic { protocols: TCP..=TCP, ports: port..=port, remotes: all_addresses() });
+    let [_administration, _database, (_, other_ports), _web] = &*PORT_CLASSES;
+    to_set(&traffic.collect::<Vec<_>>()).intersection(other_ports)
+}
+
+/// Returns what the rules open to public addresses. `to_databases` is from [`configured_database_packets`].
+pub(super) fn find_openings<'a>(
+    rules: impl Iterator<Item = &'a ParsedRule<'a>>,
+    to_databases: &PacketSet,
+) -> Vec<Opening<'a>> {
+    let mut classes = PORT_CLASSES.clone();
+    let [_administration, (_, database_ports), (_, other_ports), _web] = &mut classes;
+    *database_ports = database_ports.union(to_databases);
+    *other_ports = other_ports.difference(to_databases);
+
     let rules: Vec<&ParsedRule<'a>> = rules.collect();
     let mut openings = Vec::new();
     for family in IpFamily::BOTH {
         let public_rules = narrow_to_public_sources(&rules, family);
         let internet_ranges = open_ranges(&public_rules, family, LARGEST_ALLOCATION);
         for range in &internet_ranges {
-            openings.extend(openings_to_internet(&public_rules, range, family));
+            openings.extend(openings_to_internet(&public_rules, range, family, &classes));
         }
-        openings.extend(openings_to_limited_sources(&public_rules, &internet_ranges, family));
+        openings.extend(openings_to_limited_sources(&public_rules, &internet_ranges, family, &classes));
     }
     openings
 }
@@ -130,13 +149,18 @@ fn narrow_to_public_sources<'a>(rules: &[&ParsedRule<'a>], family: IpFamily) -> 
 }
 
 /// Splits a port range that is open to the internet into one opening for each port class in it.
-fn openings_to_internet<'a>(rules: &[PublicRule<'a>], range: &RuleTraffic, family: IpFamily) -> Vec<Opening<'a>> {
+fn openings_to_internet<'a>(
+    rules: &[PublicRule<'a>],
+    range: &RuleTraffic,
+    family: IpFamily,
+    classes: &PortClasses,
+) -> Vec<Opening<'a>> {
     let overlapping_rules = rules.iter().filter(|(_, traffic)| traffic.overlaps_ports(range));
     let (rule_names, admitted) = public_packets(overlapping_rules);
     let admitted_in_range = admitted.intersection(&to_set([range]));
 
     let mut openings = Vec::new();
-    for (check, class_ports) in PORT_CLASSES.iter() {
+    for (check, class_ports) in classes {
         let admitted_in_class = admitted_in_range.intersection(class_ports);
         if !admitted_in_class.is_empty() {
             openings.push(Opening {
@@ -163,6 +187,7 @@ fn openings_to_limited_sources<'a>(
     rules: &[PublicRule<'a>],
     internet_ranges: &[RuleTraffic],
     family: IpFamily,
+    classes: &PortClasses,
 ) -> Vec<Opening<'a>> {
     let mut by_ports: BTreeMap<String, Vec<&PublicRule<'a>>> = BTreeMap::new();
     for rule in rules {
@@ -176,7 +201,7 @@ fn openings_to_limited_sources<'a>(
         return Vec::new();
     }
 
-    let severities = packets_by_severity(rules, family);
+    let severities = packets_by_severity(rules, family, classes);
     let open_to_internet = to_set(internet_ranges);
     let opening = |on_same_ports: Vec<&PublicRule<'a>>| {
         let (_, traffic) = on_same_ports.first()?;
@@ -193,13 +218,18 @@ fn openings_to_limited_sources<'a>(
 ///
 /// An administration or database port is high if it has more sources than a provider's block, and medium if it has more
 /// than one site's. Any other port but a web port is medium beyond a provider's block. The rest is info.
-fn packets_by_severity(rules: &[PublicRule<'_>], family: IpFamily) -> [(Severity, PacketSet); 3] {
-    let [_administration, _database, (_, other_ports), _web] = &*PORT_CLASSES;
+fn packets_by_severity(
+    rules: &[PublicRule<'_>],
+    family: IpFamily,
+    classes: &PortClasses,
+) -> [(Severity, PacketSet); 3] {
+    let [(_, administration_ports), (_, database_ports), (_, other_ports), _web] = classes;
+    let service_ports = administration_ports.union(database_ports);
     let wider_than_provider = to_set(&open_ranges(rules, family, PROVIDER_BLOCK));
     let wider_than_site = to_set(&open_ranges(rules, family, SITE_BLOCK));
 
-    let high = wider_than_provider.intersection(&SERVICE_PORTS);
-    let wide_service_ports = wider_than_site.intersection(&SERVICE_PORTS);
+    let high = wider_than_provider.intersection(&service_ports);
+    let wide_service_ports = wider_than_site.intersection(&service_ports);
     let wide_other_ports = wider_than_provider.intersection(other_ports);
     let above_info = wide_other_ports.union(&wide_service_ports);
     let medium = above_info.difference(&high);
@@ -284,6 +314,9 @@ impl Opening<'_> {
         let mut names: Vec<&str> =
             named_ports.iter().filter(|(port, _)| is_open(*port)).map(|(_, name)| *name).collect();
         names.dedup();
+        if names.is_empty() && self.check.id == DATABASE.id {
+            names.push("database");
+        }
         names
     }
 }

@@ -300,7 +300,7 @@ proptest! {
         let all = inventory(&texts.iter().map(String::as_str).collect::<Vec<_>>());
         let index = InventoryIndex::of(&all);
         let rules = parse_rules(&index, &all.groups[0], Direction::In);
-        let mut open = opening::find_openings(rules.iter());
+        let mut open = opening::find_openings(rules.iter(), &packets::PacketSet::none());
         open.retain(|one| one.check.id != checks::LIMITED_SOURCES.id);
         for port in 0..17 {
             let covering = drawn.iter().filter(|(from, more, _)| (*from..=from + more).contains(&port));

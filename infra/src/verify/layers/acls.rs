@@ -33,9 +33,15 @@ pub(crate) struct AccessList {
 impl AccessList {
     /// Returns the observed ACL with this id, or `None` if it was not observed.
     pub(crate) fn observed(snapshot: &Snapshot, id: &str) -> Option<Self> {
+        let is_observed = snapshot.observed.of(Kind::NetworkAcl).any(|found| found.id == id)
+            || snapshot.surroundings.neighbours.as_ref().is_some_and(|neighbours| neighbours.lists.contains_key(id));
+        is_observed.then(|| Self::with_id(snapshot, id))
+    }
+
+    /// Collects the observed entries of the ACL with this id.
+    pub(crate) fn with_id(snapshot: &Snapshot, id: &str) -> Self {
         let own = Reference::Id(id.to_owned());
         let mut list = Self::default();
-        let is_cluster_acl = snapshot.observed.of(Kind::NetworkAcl).any(|found| found.id == id);
         for found in snapshot.observed.of(Kind::NetworkAclEntry) {
             if let Spec::NetworkAclEntry(entry) = &found.spec
                 && entry.acl == own
@@ -49,9 +55,7 @@ impl AccessList {
             list.add_all(id, entries);
         }
         list.sort();
-
-        let is_observed = is_cluster_acl || foreign_entries.is_some();
-        if is_observed { Some(list) } else { None }
+        list
     }
 
     /// Builds a network ACL from snapshot entries.

@@ -13,7 +13,7 @@ use packets::{PacketBlock, TCP, UDP};
 
 /// The ephemeral ports of load balancers, NAT gateways and clients.
 const HIGH_PORTS: RangeInclusive<u16> = 1024..=65535;
-const HTTPS_PORT: u16 = 443;
+pub(crate) const HTTPS_PORT: u16 = 443;
 /// The outbound access that every node needs: AWS services and packages, NTP and DNS.
 const OUTBOUND_SERVICES: [(u8, u16, &str); 4] =
     [(TCP, HTTPS_PORT, "services and packages"), (UDP, 123, "the time"), (UDP, 53, "names"), (TCP, 53, "names")];
@@ -94,6 +94,18 @@ pub(crate) struct FlowEndpoint {
     /// The cluster's security group that protects the endpoint, if any.
     pub(crate) group: Option<ClusterGroup>,
     pub(crate) addresses: Vec<IpNet>,
+}
+
+impl FlowEndpoint {
+    /// Names the endpoint in findings and fingerprints.
+    pub(crate) const fn name(&self) -> &'static str {
+        match (self.group, self.place) {
+            (Some(group), _) => group.role(),
+            (None, FlowLocation::Subnet(side, _)) => side.role(),
+            (None, FlowLocation::Elsewhere) => "the network",
+            (None, FlowLocation::Outside) => "the internet",
+        }
+    }
 }
 
 /// A connection that the network must allow.
@@ -240,6 +252,36 @@ fn outbound_flows(network: &Network) -> Vec<IntendedFlow> {
     }
 
     flows
+}
+
+/// Returns the services that nodes call: for the binary, for secrets and commands, and for their volume's history.
+pub(crate) fn aws_services(network: &Network) -> Vec<&'static str> {
+    let mut services = vec!["s3", "ssm", "ssmmessages", "ec2"];
+    if network.has_alerts() {
+        // This is CloudWatch.
+        services.push("monitoring");
+    }
+    if network.draft().session_kms_key.is_some() {
+        services.push("kms");
+    }
+    services
+}
+
+pub(crate) fn tcp_block(from: &[IpNet], to: &[IpNet], port: u16) -> PacketBlock {
+    PacketBlock {
+        protocols: TCP..=TCP,
+        source_ports: EPHEMERAL,
+        destination_ports: port..=port,
+        ..PacketBlock::between(from.to_vec(), to.to_vec())
+    }
+}
+
+/// Load balancers, NAT gateways and clients use every port from 1024. The owners of VPCs often deny single ones such as
+/// 3389, which is harmless, so there the ends of that range stand for the rest of it.
+pub(crate) fn from_high_ports(network: &Network, block: &PacketBlock) -> Vec<PacketBlock> {
+    let ranges =
+        if network.vpc_id().is_some() { vec![EPHEMERAL, 1024..=1024, 65535..=65535] } else { vec![HIGH_PORTS] };
+    ranges.into_iter().map(|source_ports| PacketBlock { source_ports, ..block.clone() }).collect()
 }
 
 fn packet_block(

@@ -15,10 +15,11 @@ use ipnet::IpNet;
 pub(crate) use traffic::RuleTraffic;
 use traffic::{parse_ports, parse_protocols};
 
+use super::hosts::{Host, HostRole, HostState, addresses_of, find_hosts};
 use crate::network::{ClusterGroup, DeniedTraffic, GroupId, Network, RulePeer, TrafficRule};
-use crate::observed::{ObservedResource, ResourceStatus};
+use crate::observed::ResourceStatus;
 use crate::plan::Plan;
-use crate::resource::{DesiredResource, Direction, Kind, Peer, Reference, ResourceKey, SecurityGroupRule, Spec};
+use crate::resource::{Direction, Kind, Peer, Reference, ResourceKey, SecurityGroupRule, Spec};
 use crate::verify::snapshot::Snapshot;
 use packets::PacketSet;
 
@@ -78,6 +79,8 @@ pub(crate) struct AttachedGroups<'a> {
     pub(crate) groups: Vec<ClusterGroup>,
     /// The subset of `groups` that exists, with ids.
     pub(crate) ids: Vec<(ClusterGroup, &'a str)>,
+    /// Further groups that all these interfaces have.
+    pub(crate) others: Vec<String>,
     /// Addresses of the interfaces that share these security groups; never empty.
     pub(crate) samples: Vec<IpAddr>,
 }
@@ -95,18 +98,10 @@ impl AttachedGroups<'_> {
         }
         v4.into_iter().chain(v6).map(IpNet::from).collect()
     }
-
-    /// Like [`Self::local_addresses`], with a member of each subnet, because their routes and ACLs may differ.
-    pub(crate) fn addresses_in_each_subnet(&self, network: &Network) -> Vec<IpNet> {
-        let subnets = network.zones().iter().flat_map(|zone| [zone.private, zone.public]);
-        let members = subnets.filter_map(|block| self.samples.iter().find(|sample| IpNet::V4(block).contains(*sample)));
-        let addresses: BTreeSet<IpNet> = members.copied().map(IpNet::from).chain(self.local_addresses()).collect();
-        addresses.into_iter().collect()
-    }
 }
 
 /// Embeds an IPv4 address in the IPv6 documentation prefix, for a member that has no IPv6 address.
-fn documentation_ipv6(address: Ipv4Addr) -> IpAddr {
+pub(crate) fn documentation_ipv6(address: Ipv4Addr) -> IpAddr {
     let [a, b, c, d] = address.octets();
     let high = u16::from_be_bytes([a, b]);
     let low = u16::from_be_bytes([c, d]);
@@ -118,7 +113,10 @@ pub(crate) struct ResolvedGroups<'a> {
     network: &'a Network,
     snapshot: &'a Snapshot,
     ids: BTreeMap<ClusterGroup, &'a str>,
-    members: BTreeMap<&'a str, Vec<IpNet>>,
+    scope: MemberScope,
+    /// A missing host has the groups that it ought to get.
+    pub(crate) hosts: Vec<Host>,
+    members: BTreeMap<String, Vec<IpNet>>,
     rules: Vec<GroupRule<'a>>,
 }
 
@@ -135,6 +133,8 @@ pub(crate) enum MemberScope {
     Current,
     /// The current members, plus a placeholder for a future member that has only this group.
     WithFuture,
+    /// The current members and the missing hosts. An intended rule also names the hosts that have lost the group.
+    WithMissing,
 }
 
 impl<'a> ResolvedGroups<'a> {
@@ -152,22 +152,42 @@ impl<'a> ResolvedGroups<'a> {
     ) -> Self {
         let ids = ClusterGroup::ALL.into_iter().filter_map(|group| {
             let key = ResourceKey::new(Kind::SecurityGroup, group.role());
-            let (_, id) = drift.ids.iter().find(|(known, _)| *known == key)?;
-            Some((group, id.as_str()))
+            let mut id = drift.ids.iter().find(|(known, _)| *known == key).map(|(_, id)| id);
+            // A group that the plan would replace still filters packets.
+            if id.is_none() && scope == MemberScope::WithMissing {
+                id = snapshot
+                    .observed
+                    .of(key.kind)
+                    .find(|found| found.role() == Some(group.role()))
+                    .map(|found| &found.id);
+            }
+            Some((group, id?.as_str()))
         });
-        let mut groups = Self {
-            network,
-            snapshot,
-            ids: ids.collect(),
-            members: member_addresses_by_group(snapshot),
-            rules: Vec::new(),
-        };
+        let ids: BTreeMap<ClusterGroup, &str> = ids.collect();
+
+        let mut hosts = find_hosts(network, snapshot);
+        hosts.retain(|host| host.state != HostState::Missing || scope == MemberScope::WithMissing);
+        for host in hosts.iter_mut().filter(|host| host.state == HostState::Missing) {
+            host.groups = host
+                .role
+                .intended_groups()
+                .iter()
+                .filter_map(|group| ids.get(group))
+                .map(ToString::to_string)
+                .collect();
+        }
+        let members = member_addresses_by_group(snapshot, &hosts);
+        let mut groups = Self { network, snapshot, ids, scope, hosts, members, rules: Vec::new() };
 
         // Each group gets a distinct address that AWS reserves, which stands for a future member of only that group.
         if scope == MemberScope::WithFuture {
             for (index, group) in ClusterGroup::ALL.into_iter().enumerate() {
                 let Some(id) = groups.id(group) else { continue };
-                groups.members.entry(id).or_default().push(IpAddr::V4(reserved_address(network, index)).into());
+                groups
+                    .members
+                    .entry(id.to_owned())
+                    .or_default()
+                    .push(IpAddr::V4(reserved_address(network, index)).into());
             }
         }
 
@@ -200,10 +220,10 @@ impl<'a> ResolvedGroups<'a> {
         self.ids.get(&group).copied()
     }
 
-    /// Returns the ids of the groups attached to this address.
-    pub(crate) fn attached_to(&self, address: IpAddr) -> Vec<&'a str> {
-        let here = |members: &Vec<IpNet>| members.iter().any(|member| member.contains(&address));
-        self.members.iter().filter(|(_, members)| here(members)).map(|(id, _)| *id).collect()
+    /// Returns the groups of a host whose rules were not read. Those of an endpoint are read with it.
+    pub(crate) fn unread_groups(&self, host: &Host) -> Vec<String> {
+        let is_unread = |id: &&String| !matches!(host.role, HostRole::Endpoint(_)) && self.foreign(id).is_none();
+        host.groups.iter().filter(is_unread).cloned().collect()
     }
 
     /// Returns the rules of the given security groups in one direction.
@@ -234,42 +254,39 @@ impl<'a> ResolvedGroups<'a> {
         rows.map(|row| (row, row.forbidden(&members))).collect()
     }
 
-    fn intended(&self, rule: &TrafficRule) -> RuleTraffic {
+    pub(crate) fn intended(&self, rule: &TrafficRule) -> RuleTraffic {
         let remotes = match rule.other {
             RulePeer::Cidr(cidr) => vec![IpNet::V4(cidr)],
-            RulePeer::Group(group) => self.id(group).map(|id| self.members_of(id)).unwrap_or_default(),
+            RulePeer::Group(group) => self.intended_members(group),
             RulePeer::Foreign(id) => self.members_of(&id.to_string()),
         };
         RuleTraffic::of_packets(rule.packets, remotes)
     }
 
-    /// Returns each set of groups that should share an interface. Each other group forms a set by itself.
-    pub(crate) fn units(&self, desired: &[DesiredResource]) -> Vec<AttachedGroups<'a>> {
-        let mut sets: BTreeSet<BTreeSet<ClusterGroup>> = BTreeSet::new();
-        for resource in desired {
-            let groups = match &resource.spec {
-                Spec::Instance(instance) => &instance.groups,
-                Spec::LoadBalancer(balancer) => &balancer.groups,
-                _ => continue,
-            };
-            sets.insert(groups.iter().filter_map(|group| group_by_role(&group.key()?.role)).collect());
+    /// Returns the addresses that the specification means by one of its groups.
+    pub(crate) fn intended_members(&self, group: ClusterGroup) -> Vec<IpNet> {
+        let mut members = self.id(group).map(|id| self.members_of(id)).unwrap_or_default();
+        if self.scope == MemberScope::WithMissing {
+            members.extend(addresses_of(
+                self.hosts.iter().filter(|host| host.role == HostRole::of(group) && host.is_required),
+            ));
         }
-        for group in ClusterGroup::ALL {
-            if !sets.iter().any(|set| set.contains(&group)) {
-                sets.insert(BTreeSet::from([group]));
-            }
-        }
-        sets.into_iter().filter(|set| !set.is_empty()).map(|set| self.resolve_attached_groups(&set)).collect()
+        members
     }
 
-    /// Looks up the ids of groups that share interfaces, and sample addresses of those interfaces.
-    fn resolve_attached_groups(&self, set: &BTreeSet<ClusterGroup>) -> AttachedGroups<'a> {
+    /// Returns the groups of a role, with sample addresses of their interfaces.
+    pub(crate) fn attached(&self, role: HostRole) -> AttachedGroups<'a> {
+        let groups = role.intended_groups().to_vec();
         let ids: Vec<(ClusterGroup, &'a str)> =
-            set.iter().filter_map(|group| Some((*group, self.id(*group)?))).collect();
+            groups.iter().filter_map(|group| Some((*group, self.id(*group)?))).collect();
+
+        let hosts = || self.hosts.iter().filter(|host| host.role == role);
+        let mut others = hosts().next().map(|host| host.groups.clone()).unwrap_or_default();
+        others.retain(|id| ids.iter().all(|(_, own)| own != id) && hosts().all(|host| host.groups.contains(id)));
 
         let mut samples = self.sample_members(&ids);
         samples.sort_unstable();
-        AttachedGroups { groups: set.iter().copied().collect(), ids, samples: samples.iter().map(first_host).collect() }
+        AttachedGroups { groups, ids, others, samples: samples.iter().map(first_host).collect() }
     }
 
     /// Returns the members that all these groups share. Rules need some address to be evaluated against, so the
@@ -326,6 +343,11 @@ impl<'a> ResolvedGroups<'a> {
             RulePeer::Cidr(_) | RulePeer::Group(_) => None,
         });
         ids.zip((OTHER_VPC_PLACEHOLDER.to_bits() + 1..).map(Ipv4Addr::from_bits))
+    }
+
+    /// Returns the placeholders of the cluster's groups that have no members.
+    pub(crate) fn empty_group_placeholders(&self) -> Vec<IpNet> {
+        self.ids.values().filter(|id| !self.members.contains_key(**id)).flat_map(|id| self.members_of(id)).collect()
     }
 
     /// Returns all placeholders for future members. No host has these addresses, so they cannot serve as witnesses.
@@ -396,10 +418,6 @@ impl<'a> ResolvedGroups<'a> {
     }
 }
 
-fn group_by_role(role: &str) -> Option<ClusterGroup> {
-    ClusterGroup::ALL.into_iter().find(|group| group.role() == role)
-}
-
 /// Returns one of the VPC addresses that AWS reserves.
 fn reserved_address(network: &Network, index: usize) -> Ipv4Addr {
     network.vpc().hosts().nth(index).unwrap_or(OTHER_VPC_PLACEHOLDER)
@@ -414,37 +432,18 @@ pub(crate) fn first_host(block: &IpNet) -> IpAddr {
     }
 }
 
-/// Returns the member addresses by group id: from the interfaces if they were observed, and otherwise from the
-/// instances and the load balancer's subnets.
-fn member_addresses_by_group(snapshot: &Snapshot) -> BTreeMap<&str, Vec<IpNet>> {
-    let mut members: BTreeMap<&str, Vec<IpNet>> = BTreeMap::new();
-    if let Some(interfaces) = &snapshot.surroundings.interfaces {
-        for interface in interfaces {
-            for group in &interface.groups {
-                members.entry(group).or_default().extend(interface.addresses.iter().copied().map(IpNet::from));
-            }
-        }
-        return members;
+/// Returns the member addresses by group id: those of the hosts, and of any other observed interface.
+fn member_addresses_by_group(snapshot: &Snapshot, hosts: &[Host]) -> BTreeMap<String, Vec<IpNet>> {
+    let mut members: BTreeMap<String, Vec<IpNet>> = BTreeMap::new();
+    for host in hosts {
+        host.groups.iter().for_each(|group| members.entry(group.clone()).or_default().extend(&host.addresses));
     }
-    for found in &snapshot.observed.found {
-        let (groups, addresses) = match &found.spec {
-            Spec::Instance(instance) => (&instance.groups, vec![IpAddr::V4(instance.address).into()]),
-            Spec::LoadBalancer(balancer) => (&balancer.groups, subnet_cidrs(snapshot, &balancer.subnets)),
-            _ => continue,
-        };
-        for group in groups {
-            if let Reference::Id(id) = group {
-                members.entry(id).or_default().extend(addresses.iter().copied());
-            }
+
+    let of_hosts = BTreeSet::from_iter(addresses_of(hosts));
+    for interface in snapshot.surroundings.interfaces.iter().flatten() {
+        for address in interface.addresses.iter().copied().map(IpNet::from).filter(|one| !of_hosts.contains(one)) {
+            interface.groups.iter().for_each(|group| members.entry(group.clone()).or_default().push(address));
         }
     }
     members
-}
-
-fn subnet_cidrs(snapshot: &Snapshot, subnets: &BTreeSet<Reference>) -> Vec<IpNet> {
-    let block = |found: &ObservedResource| match &found.spec {
-        Spec::Subnet(subnet) if subnets.contains(&Reference::Id(found.id.clone())) => Some(IpNet::V4(subnet.cidr)),
-        _ => None,
-    };
-    snapshot.observed.found.iter().filter_map(block).collect()
 }

@@ -1,7 +1,7 @@
 //! Finds a subnet's route table, and the packets that each route carries.
 //!
-//! The longest prefix wins, and the VPC's own block is always local. Gateway endpoint routes are neither observed nor
-//! needed, because their traffic would otherwise use the NAT gateway. This module knows nothing about intended traffic.
+//! The longest prefix wins, and the VPC's own block is always local. `delivery` adds the routes of gateway
+//! endpoints. This module knows nothing about intended traffic.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -155,4 +155,9 @@ fn assign_packets_by_longest_prefix(mut resolved: Vec<ResolvedRoute>) -> Vec<Res
 /// Returns the set of all packets addressed to `destinations`.
 pub(crate) fn packets_to(destinations: Vec<IpNet>) -> PacketSet {
     PacketSet::of(&[PacketBlock::between(all_addresses(), destinations)])
+}
+
+/// Returns the set of all packets that `sources` send.
+pub(crate) fn packets_from(sources: Vec<IpNet>) -> PacketSet {
+    PacketSet::of(&[PacketBlock::between(sources, all_addresses())])
 }

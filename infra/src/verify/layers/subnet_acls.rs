@@ -103,6 +103,9 @@ pub(crate) fn sample_subnet_address(network: &Network, side: SubnetTier, zone: &
 
 /// Returns a sample of `packets`, preferably between familiar addresses: nodes, gateways and the sample internet host.
 pub(crate) fn familiar_witness(network: &Network, packets: &PacketSet) -> Option<Packet> {
+    if packets.is_empty() {
+        return None;
+    }
     let familiar = packets.intersection(&packets_between_familiar_hosts(network));
     familiar.witness().or_else(|| packets.witness())
 }

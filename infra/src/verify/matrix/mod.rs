@@ -1,25 +1,24 @@
 //! Who can reach what: the ports on which each source reaches each role of a cluster.
 //!
 //! `sources` divides all addresses into rows, `cells` compares each row's traffic with the specification, and `text`
-//! prints the result. The matrix uses the same layers as the checks, and decides no verdict.
+//! prints the result. The matrix reads the same evaluation as the checks, and decides no verdict.
 
 mod cells;
 mod sources;
 mod text;
 
-use packets::PacketSet;
+use packets::{Packet, PacketBlock, PacketSet};
 use serde::{Serialize, Serializer};
 
 pub(super) use self::sources::{Source, SourceKind};
 use super::checks::reachability::REQUIRED_KINDS;
-use super::layers::groups::{ResolvedGroups, RuleTraffic};
+use super::layers::delivery::Effect;
+use super::layers::groups::{MemberScope, ResolvedGroups, RuleTraffic};
+use super::layers::paths::Reachability;
 use super::render::redact_text;
 use super::snapshot::Snapshot;
 use crate::network::{ClusterGroup, Network};
 use crate::resource::DesiredResource;
-
-/// The port of AWS's services.
-pub(super) const HTTPS: u16 = 443;
 
 /// A cluster's specification, and what was observed of it.
 #[derive(Clone, Copy)]
@@ -38,8 +37,10 @@ pub struct TrafficMatrix {
     pub(super) sources: Vec<Source>,
     pub(super) roles: Vec<Role>,
     pub(super) entries: Vec<TrafficEntry>,
-    /// Whether the VPC's routes and ACLs are known. Those of an existing VPC are followed only for intended traffic.
-    is_own_vpc: bool,
+    /// The packets that the nodes send to a gateway endpoint for S3.
+    pub(super) to_s3_endpoint: PacketSet,
+    /// Whether the source lacks some routes or ACLs, as a plan lacks those of an existing VPC.
+    has_skipped_layers: bool,
 }
 
 /// A column of the matrix.
@@ -66,23 +67,36 @@ pub(super) struct TrafficEntry {
     /// The protocols and ports, without addresses; `None` if they cannot be read.
     #[serde(skip)]
     pub(super) traffic: Option<RuleTraffic>,
-    /// The packets that are in this state.
+    /// The packets by state. A packet has the most urgent state that lists it, and so has the entry.
     #[serde(skip)]
-    pub(super) packets: PacketSet,
+    parts: Vec<(TrafficState, PacketSet)>,
+}
+
+impl TrafficEntry {
+    /// Returns the entry for some of its packets, such as those of one zone.
+    pub(super) fn within(&self, packets: &PacketSet) -> Option<Self> {
+        let state = self.parts.iter().filter(|(_, part)| part.overlaps(packets)).map(|(state, _)| *state).max()?;
+        Some(Self { state, ..self.clone() })
+    }
+
+    /// Whether the packet is one of those that give the entry its state.
+    pub(super) fn contains(&self, packet: &Packet) -> bool {
+        self.parts.iter().any(|(state, packets)| *state == self.state && packets.contains(packet))
+    }
 }
 
 /// How some traffic compares with the specification, in ascending order of urgency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum TrafficState {
-    /// A rule of the specification admits it, but no route leads from the source to the role.
+    /// A rule of the specification admits it, but it need not arrive, and none of it does.
     Unrouted,
     /// It is intended, and arrives.
     Allowed,
-    /// The rule's sources or ports could not be read.
-    Unknown,
-    /// It is not intended. A security group admits it, but a network ACL or a route drops it.
+    /// It is not intended. A security group admits it, but something else stops it.
     Filtered,
+    /// The rule could not be read, or the path cannot be followed.
+    Unknown,
     /// It is intended, but some of it does not arrive.
     Blocked,
     /// It is not intended, and some of it arrives.
@@ -90,6 +104,10 @@ pub(super) enum TrafficState {
 }
 
 impl TrafficState {
+    pub(super) const fn is_dropped(self) -> bool {
+        matches!(self, Self::Unrouted | Self::Filtered | Self::Blocked)
+    }
+
     pub(super) fn is_violation(self) -> bool {
         self > Self::Allowed
     }
@@ -101,17 +119,17 @@ impl TrafficMatrix {
     pub fn of(seen: ObservedNetwork<'_>) -> Option<Self> {
         let ObservedNetwork { network, desired, snapshot, sensitive } = seen;
         let plan = super::plan_drift_repair(desired, snapshot);
-        let groups = ResolvedGroups::of(network, snapshot, &plan);
-        let mut unread = snapshot.observed.unseen.iter().flat_map(|unseen| &unseen.kinds);
-        let has_unread_layer = unread.any(|kind| REQUIRED_KINDS.contains(kind));
+        let groups = ResolvedGroups::with_scope(MemberScope::WithMissing, network, snapshot, &plan);
+        let has_unread_layer = REQUIRED_KINDS.iter().any(|kind| snapshot.is_unread(*kind));
         let has_no_groups = ClusterGroup::ALL.iter().all(|group| groups.id(*group).is_none());
         if has_unread_layer || has_no_groups {
             return None;
         }
 
-        let receivers = cells::receivers(seen, &plan, &groups);
+        let reachability = Reachability::of(network, snapshot, desired, &plan);
+        let receivers = cells::receivers(&groups, &reachability);
         let mut sources = sources::list(network, &groups, &receivers);
-        let mut entries = cells::entries(seen, &plan, &receivers, &sources);
+        let mut entries = cells::entries(network, &reachability, &receivers, &sources);
 
         for source in &mut sources {
             source.name = redact_text(&source.name, sensitive);
@@ -121,10 +139,16 @@ impl TrafficMatrix {
             entry.ports = redact_text(&entry.ports, sensitive);
         }
         let roles = receivers.iter().map(|receiver| receiver.role).chain([Role::Outbound]).collect();
-        Some(Self { sources, roles, entries, is_own_vpc: network.vpc_id().is_none() })
+
+        let delivery = &reachability.delivery;
+        let subnets = network.zones().iter().map(|zone| zone.private.into());
+        let to_s3: Vec<PacketBlock> =
+            subnets.map(|one| PacketBlock::between(vec![one], delivery.s3_endpoint_blocks(one))).collect();
+        let has_skipped_layers = delivery.obstacles.iter().any(|obstacle| obstacle.effect == Effect::Skipped);
+        Some(Self { sources, roles, entries, to_s3_endpoint: PacketSet::of(&to_s3), has_skipped_layers })
     }
 
-    fn cell(&self, source: usize, role: Role) -> impl Iterator<Item = &TrafficEntry> {
+    pub(super) fn cell(&self, source: usize, role: Role) -> impl Iterator<Item = &TrafficEntry> {
         self.entries.iter().filter(move |entry| entry.source == source && entry.to == role)
     }
 }

@@ -7,13 +7,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use ipnet::IpNet;
-use packets::{PacketBlock, PacketSet, all_addresses};
+use packets::PacketSet;
 
 use super::cells::Receiver;
 use crate::network::{ClusterGroup, Network, PRIVATE_CIDRS, RulePeer};
 use crate::resource::Peer;
 use crate::verify::layers::groups::{GroupRule, ResolvedGroups, RulePeerKind};
+use crate::verify::layers::hosts::{HostRole, addresses_of};
 use crate::verify::layers::internet::is_internet;
+use crate::verify::layers::routes::packets_from;
 
 /// The most rows for blocks that only unintended rules name. Further blocks count as part of the source around them.
 const MAX_UNINTENDED_BLOCKS: usize = 8;
@@ -50,12 +52,8 @@ impl SourceKind {
 
 impl Source {
     fn new(name: &str, kind: SourceKind, addresses: Vec<IpNet>) -> Self {
-        Self { name: name.to_owned(), kind, packets: packets_from(&addresses), addresses }
+        Self { name: name.to_owned(), kind, packets: packets_from(addresses.clone()), addresses }
     }
-}
-
-fn packets_from(addresses: &[IpNet]) -> PacketSet {
-    PacketSet::of(&[PacketBlock::between(addresses.to_vec(), all_addresses())])
 }
 
 /// Returns the sources, which share no address, from the outside inwards.
@@ -76,7 +74,7 @@ pub(super) fn list(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[
         add(source, &mut claimed);
     }
     // No host has a placeholder address, so those belong to none of the blocks.
-    claimed = claimed.union(&packets_from(&groups.placeholder_addresses()));
+    claimed = claimed.union(&packets_from(groups.placeholder_addresses()));
     let mut blocks = Vec::from_iter(named_blocks(network, receivers));
     blocks.sort_by_key(|block| (Reverse(block.prefix_len()), *block));
     for block in blocks {
@@ -88,10 +86,11 @@ pub(super) fn list(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[
     sources
 }
 
-/// Returns a source without addresses for the peer of each unreadable rule, so that the rule has a row.
+/// Returns a source without addresses for the peer of each unreadable rule and for each unread group, as their row.
 fn unreadable_rule_sources(receivers: &[Receiver<'_>]) -> Vec<Source> {
-    let unread = receivers.iter().flat_map(|receiver| &receiver.rules).filter(|rule| rule.form.is_err());
-    let names: BTreeSet<String> = unread.map(|rule| peer_name(rule)).collect();
+    let unread = receivers.iter().flat_map(|receiver| &receiver.rules).filter(|(rule, _)| rule.form.is_err());
+    let groups = receivers.iter().flat_map(|receiver| receiver.unread_groups.clone());
+    let names: BTreeSet<String> = unread.map(|(rule, _)| peer_name(rule)).chain(groups).collect();
     names.iter().map(|name| Source::new(name, SourceKind::Network, Vec::new())).collect()
 }
 
@@ -107,9 +106,10 @@ pub(super) fn peer_name(rule: &GroupRule<'_>) -> String {
 /// Returns the sources that are members of security groups: the nodes, the load balancer, the foreign groups in
 /// intended rules, and then those in observed rules. A group may appear more than once.
 fn group_sources(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[Receiver<'_>]) -> Vec<Source> {
-    let members = |group| groups.id(group).map(|id| groups.members_of(id)).unwrap_or_default();
-    let mut nodes: Vec<IpNet> = network.nodes().iter().map(|node| IpNet::V4(node.address.into())).collect();
-    nodes.extend([ClusterGroup::Nodes, ClusterGroup::Monitoring].into_iter().flat_map(members));
+    let members = |group| groups.intended_members(group);
+    let balancer = addresses_of(groups.hosts.iter().filter(|host| host.role == HostRole::Balancer));
+    let mut nodes = [ClusterGroup::Nodes, ClusterGroup::Monitoring].map(members).concat();
+    nodes.retain(|address| !balancer.contains(address));
     let mut sources = vec![Source::new("nodes", SourceKind::Nodes, nodes)];
     if network.has_load_balancer() {
         sources.push(Source::new("load balancer", SourceKind::Balancer, members(ClusterGroup::LoadBalancer)));
@@ -122,7 +122,7 @@ fn group_sources(network: &Network, groups: &ResolvedGroups<'_>, receivers: &[Re
             }
         }
     }
-    for rule in receivers.iter().flat_map(|receiver| &receiver.rules) {
+    for (rule, _) in receivers.iter().flat_map(|receiver| &receiver.rules) {
         if let (RulePeerKind::Foreign(_), Ok(form)) = (&rule.peer, &rule.form) {
             sources.push(Source::new(&peer_name(rule), SourceKind::Group, form.remotes.clone()));
         }
@@ -159,13 +159,11 @@ fn named_blocks(network: &Network, receivers: &[Receiver<'_>]) -> BTreeSet<IpNet
 /// Returns the source blocks of the rules that admit more than is specified.
 fn unintended_blocks(receivers: &[Receiver<'_>]) -> BTreeSet<IpNet> {
     let mut unintended = BTreeSet::new();
-    for receiver in receivers {
-        let rules =
-            receiver.rules.iter().filter(|rule| matches!(rule.peer, RulePeerKind::Addresses | RulePeerKind::List));
-        for form in rules.filter_map(|rule| rule.form.as_ref().ok()) {
-            if !receiver.unintended_packets(form).is_empty() {
-                unintended.extend(form.remotes.iter().map(IpNet::trunc));
-            }
+    for (rule, excess) in receivers.iter().flat_map(|receiver| &receiver.rules) {
+        if let (RulePeerKind::Addresses | RulePeerKind::List, Ok(form)) = (&rule.peer, &rule.form)
+            && !excess.is_empty()
+        {
+            unintended.extend(form.remotes.iter().map(IpNet::trunc));
         }
     }
     unintended

@@ -15,14 +15,14 @@ const MIN_CELL_WIDTH: usize = 18;
 /// The width of the legend's first column, which shows the marks.
 const LEGEND_MARK_WIDTH: usize = 7;
 
-const OWNER_NOTE: &str = "The VPC owner's routes and ACLs are followed only for the cluster's own traffic.";
+const SKIPPED_NOTE: &str = "This source lacks some of the VPC's routes or ACLs, so they were not checked.";
 
 /// Each state that has a mark, with its meaning.
 const LEGEND: [(TrafficState, &str); 5] = [
     (TrafficState::Open, "not in the specification, and it arrives"),
-    (TrafficState::Filtered, "not in the specification; only an ACL or a route stops it"),
+    (TrafficState::Filtered, "not in the specification; a group admits it, but it does not arrive"),
     (TrafficState::Blocked, "in the specification, but blocked"),
-    (TrafficState::Unknown, "the rule's sources could not be read"),
+    (TrafficState::Unknown, "the rule could not be read, or the path cannot be followed"),
     (TrafficState::Unrouted, "in the specification, but no route leads there"),
 ];
 
@@ -67,16 +67,38 @@ impl Role {
 impl TrafficMatrix {
     /// Renders the table and its legend. The caller supplies a function that colours words.
     pub fn render_table(&self, paint: &dyn Fn(ReportHighlight, &str) -> String) -> String {
-        let rows = self.table_rows();
+        self.render_in_rows(paint, usize::MAX)
+    }
+
+    /// Like [`Self::render_table`], but omits the least urgent sources until at most `max_rows` are left.
+    pub fn render_in_rows(&self, paint: &dyn Fn(ReportHighlight, &str) -> String, max_rows: usize) -> String {
+        let urgency =
+            |source: usize| self.entries.iter().filter(|entry| entry.source == source).map(|entry| entry.state).max();
+        let mut shown: Vec<usize> = (0..self.sources.len()).collect();
+        loop {
+            let text = self.render_sources(paint, &shown);
+            let least_urgent = shown.iter().copied().rev().min_by_key(|source| urgency(*source));
+            if text.lines().count() <= max_rows || shown.len() <= 1 {
+                return text;
+            }
+            shown.retain(|source| Some(*source) != least_urgent);
+        }
+    }
+
+    fn render_sources(&self, paint: &dyn Fn(ReportHighlight, &str) -> String, shown: &[usize]) -> String {
+        let rows = self.table_rows(shown);
         let widths = column_widths(&rows);
         let mut lines: Vec<String> = rows.iter().flat_map(|row| row_lines(row, &widths, paint)).collect();
+        if shown.len() < self.sources.len() {
+            lines.push(format!("and {} more; to list all, add --verbose", self.sources.len() - shown.len()));
+        }
 
         let mut footnotes = Vec::new();
         for (word, meaning) in self.legend() {
             footnotes.push(format!("{}{GAP}{meaning}", cell_line(&[&word], LEGEND_MARK_WIDTH, paint)));
         }
-        if !self.is_own_vpc {
-            footnotes.push(OWNER_NOTE.to_owned());
+        if self.has_skipped_layers {
+            footnotes.push(SKIPPED_NOTE.to_owned());
         }
         if !footnotes.is_empty() {
             lines.push(String::new());
@@ -86,11 +108,11 @@ impl TrafficMatrix {
     }
 
     /// Returns the title row and a row for each source. A row is a list of cells, and a cell a list of words.
-    fn table_rows(&self) -> Vec<Vec<Vec<Word>>> {
+    fn table_rows(&self, shown: &[usize]) -> Vec<Vec<Vec<Word>>> {
         let titles =
             std::iter::once("FROM \\ TO".to_owned()).chain(self.roles.iter().map(|role| role.name().to_uppercase()));
         let mut rows: Vec<Vec<Vec<Word>>> = vec![titles.map(|title| vec![Word::plain(&title)]).collect()];
-        for (index, source) in self.sources.iter().enumerate() {
+        for (index, source) in self.sources.iter().enumerate().filter(|(index, _)| shown.contains(index)) {
             let cells = self.roles.iter().map(|role| self.words(index, *role));
             rows.push(std::iter::once(name_pieces(&source.name)).chain(cells).collect());
         }
@@ -117,8 +139,8 @@ impl TrafficMatrix {
         for (word, meaning) in self.legend() {
             text.push_str(&format!("\n\n{}: {meaning}", code(&word)));
         }
-        if !self.is_own_vpc {
-            text.push_str(&format!("\n\n{OWNER_NOTE}"));
+        if self.has_skipped_layers {
+            text.push_str(&format!("\n\n{SKIPPED_NOTE}"));
         }
         text
     }

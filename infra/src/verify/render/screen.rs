@@ -1,6 +1,7 @@
 //! Renders a report for a terminal: the findings that a packet can reach first, and as much of them as fits.
 //!
-//! The first finding always has its evidence, and what a plan changes is always listed. `table` has the parts.
+//! The first finding always has its evidence, unless the reachability matrix takes that room. What a plan changes is
+//! always listed. `table` has the parts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -38,7 +39,8 @@ pub fn render_screen(
     let render = |listed, detailed| format!("{headline}{}", render_blocks(&blocks, listed, detailed));
     let fits = |listed, detailed| (room.count_rows)(&render(listed, detailed)) <= rows;
 
-    let (listed, detailed) = fitting_counts(blocks.len(), rows, fits);
+    let least_detailed = usize::from(document.reachability.is_none());
+    let (listed, detailed) = fitting_counts(blocks.len(), least_detailed, rows, fits);
     render(listed, detailed) + &changes
 }
 
@@ -50,15 +52,21 @@ fn without_padding(line: &str) -> String {
 
 /// Returns how many of `total` findings to list in `rows`, and how many of those to show in detail. As many as possible
 /// are listed, and only the remaining rows are used for details. `fits` takes the same two counts.
-fn fitting_counts(total: usize, rows: usize, fits: impl Fn(usize, usize) -> bool) -> (usize, usize) {
+fn fitting_counts(
+    total: usize,
+    least_detailed: usize,
+    rows: usize,
+    fits: impl Fn(usize, usize) -> bool,
+) -> (usize, usize) {
     if fits(total, total) {
         return (total, total);
     }
 
     let always_shown = total.min(1);
+    let always_detailed = total.min(least_detailed);
     let max_listed = total.min(rows);
-    let listed = (always_shown..=max_listed).rfind(|count| fits(*count, always_shown)).unwrap_or(always_shown);
-    let detailed = (always_shown..=listed).rfind(|count| fits(listed, *count)).unwrap_or(always_shown);
+    let listed = (always_shown..=max_listed).rfind(|count| fits(*count, always_detailed)).unwrap_or(always_shown);
+    let detailed = (always_detailed..=listed).rfind(|count| fits(listed, *count)).unwrap_or(always_detailed);
     (listed, detailed)
 }
 

@@ -82,6 +82,7 @@ fn read_subnet<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource)
         cidr,
         zone: reader.text(item, Kind::Subnet, "availability_zone"),
         public_addresses: reader.flag_or(item, "map_public_ip_on_launch", false),
+        public_access_block: None,
     };
     reader.add(item, Spec::Subnet(spec));
 }

@@ -2,7 +2,6 @@
 //!
 //! It confirms the witnesses of findings. It shares no code with the layers and uses no packet sets, but compares each
 //! rule field by field. Other layers are not considered.
-//! business of this file.
 
 use std::net::IpAddr;
 
@@ -39,9 +38,15 @@ pub(super) fn confirm_witness(fixture: &VerifyFixture, finding: &Finding) -> Res
     };
     let direction = if finding.fingerprint.contains("/out/") { Direction::Out } else { Direction::In };
     let claimed = finding.witness.as_ref().is_some_and(|witness| witness.passes);
-    let interface = find_local_interface(fixture, &finding.resource.id, direction, packet);
-    let (passes, intended) =
-        (groups_allow(fixture, interface, direction, packet), spec_allows(fixture, interface, direction, packet));
+    let (passes, intended) = if finding.resource.kind == Some(Kind::LoadBalancer) {
+        let mut all = interfaces(fixture).iter();
+        let interface = all.find(|one| one.addresses.contains(&packet.destination)).ok_or("it has no receiver")?;
+        let as_intended = Interface { groups: vec![fixture.id(Kind::SecurityGroup, "lb")], ..interface.clone() };
+        (groups_allow(fixture, interface, direction, packet), spec_allows(fixture, &as_intended, direction, packet))
+    } else {
+        let interface = find_local_interface(fixture, &finding.resource.id, direction, packet);
+        (groups_allow(fixture, interface, direction, packet), spec_allows(fixture, interface, direction, packet))
+    };
     if passes != claimed {
         return Err(format!("{packet} {}", if passes { "passes" } else { "does not pass" }));
     }
@@ -63,7 +68,7 @@ fn peer_groups_are_empty(fixture: &VerifyFixture, finding: &Finding) -> bool {
     groups.all(|group| interfaces(fixture).iter().all(|one| !one.groups.contains(&group)))
 }
 
-fn interfaces(fixture: &VerifyFixture) -> &[Interface] {
+pub(super) fn interfaces(fixture: &VerifyFixture) -> &[Interface] {
     fixture.snapshot.surroundings.interfaces.as_deref().unwrap_or_default()
 }
 
@@ -93,8 +98,12 @@ pub(super) fn groups_allow(
     direction: Direction,
     packet: Packet,
 ) -> bool {
-    fixture.snapshot.observed.of(Kind::SecurityGroupRule).any(|found| {
-        let Spec::SecurityGroupRule(rule) = &found.spec else { return false };
+    let own = fixture.snapshot.observed.found.iter().filter_map(|found| match &found.spec {
+        Spec::SecurityGroupRule(rule) => Some(rule),
+        _ => None,
+    });
+    let foreign = fixture.snapshot.surroundings.groups.iter().flatten().flat_map(|(_, group)| group.rules.values());
+    own.chain(foreign).any(|rule| {
         let of_interface = interface.groups.contains(&rule.group.to_string());
         of_interface && rule.direction == direction && rule_allows(fixture, rule, packet)
     })

@@ -13,7 +13,7 @@ use crate::verify::finding::{Finding, Witness};
 use packets::Packet;
 
 /// An ACL entry with its raw fields.
-struct RawAclEntry {
+pub(super) struct RawAclEntry {
     direction: Direction,
     number: u16,
     allow: bool,
@@ -92,7 +92,7 @@ fn to_raw_entry(entry: &NetworkAclEntry) -> RawAclEntry {
     }
 }
 
-fn observed_entries(fixture: &VerifyFixture, list: &str) -> Vec<RawAclEntry> {
+pub(super) fn observed_entries(fixture: &VerifyFixture, list: &str) -> Vec<RawAclEntry> {
     let mut all = Vec::new();
     for found in fixture.snapshot.observed.of(Kind::NetworkAclEntry) {
         if let Spec::NetworkAclEntry(entry) = &found.spec
@@ -122,7 +122,7 @@ fn desired_entries(fixture: &VerifyFixture, role: &str) -> Vec<RawAclEntry> {
     entries.filter(of_role).map(to_raw_entry).collect()
 }
 
-fn acl_allows(list: &[RawAclEntry], direction: Direction, packet: &Packet) -> bool {
+pub(super) fn acl_allows(list: &[RawAclEntry], direction: Direction, packet: &Packet) -> bool {
     let mut best: Option<&RawAclEntry> = None;
     for entry in list.iter().filter(|entry| entry.direction == direction && matches(entry, packet)) {
         if best.is_none_or(|one| entry.number < one.number) {
@@ -153,7 +153,7 @@ fn matches(entry: &RawAclEntry, packet: &Packet) -> bool {
 
 /// The next hop of a packet.
 #[derive(Debug, PartialEq)]
-enum RouteOutcome {
+pub(super) enum RouteOutcome {
     Nowhere,
     Home,
     Internet,
@@ -212,7 +212,7 @@ fn gateway_zone(fixture: &VerifyFixture, id: &str) -> Option<String> {
     })
 }
 
-fn route_packet(fixture: &VerifyFixture, packet: &Packet) -> RouteOutcome {
+pub(super) fn route_packet(fixture: &VerifyFixture, packet: &Packet) -> RouteOutcome {
     let tables: Vec<String> = match subnet_of(fixture, packet.source) {
         Some((subnet, _)) => vec![subnet_route_table(fixture, &subnet)],
         None => fixture.snapshot.observed.of(Kind::RouteTable).map(|found| found.id.clone()).collect(),
@@ -232,7 +232,7 @@ fn route_packet(fixture: &VerifyFixture, packet: &Packet) -> RouteOutcome {
     best.map_or(RouteOutcome::Nowhere, |(_, outcome)| outcome)
 }
 
-fn subnet_route_table(fixture: &VerifyFixture, subnet: &str) -> String {
+pub(super) fn subnet_route_table(fixture: &VerifyFixture, subnet: &str) -> String {
     let tables = fixture.snapshot.observed.of(Kind::RouteTableAssociation).filter_map(|found| match &found.spec {
         Spec::RouteTableAssociation(one) if one.subnet.to_string() == subnet => Some(one.table.to_string()),
         _ => None,
@@ -243,11 +243,12 @@ fn subnet_route_table(fixture: &VerifyFixture, subnet: &str) -> String {
 fn target_outcome(fixture: &VerifyFixture, target: &RouteTarget) -> RouteOutcome {
     match target {
         RouteTarget::InternetGateway(id) => {
-            let attached = fixture.snapshot.observed.of(Kind::InternetGateway).any(|found| {
+            // A route to a deleted gateway is a blackhole. The gateway of an existing VPC is not observed.
+            let is_detached = fixture.snapshot.observed.of(Kind::InternetGateway).any(|found| {
                 found.id == id.to_string()
-                    && matches!(&found.spec, Spec::InternetGateway(gateway) if gateway.vpc.is_some())
+                    && matches!(&found.spec, Spec::InternetGateway(gateway) if gateway.vpc.is_none())
             });
-            if attached { RouteOutcome::Internet } else { RouteOutcome::Nowhere }
+            if is_detached { RouteOutcome::Nowhere } else { RouteOutcome::Internet }
         }
         RouteTarget::NatGateway(id) => {
             let works = fixture

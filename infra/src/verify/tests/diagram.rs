@@ -42,7 +42,7 @@ fn findings_lie_on_the_path_of_their_packet_or_on_their_resource() {
       ToNodes(Internet) tcp/22 dropped Bad #1
       ToNodes(Vpc) tcp/22 Bad #1
     sg-add lb in tcp 8443 0.0.0.0/0
-      ToBalancer(Internet) tcp/8443 Bad #1
+      ToBalancer(Internet) tcp/8443 dropped Bad #1
     sg-add monitoring in tcp 9090 192.168.0.0/16
       ToNodes(Networks) tcp/9090 dropped Bad #1
     sg-add nodes in tcp 7946 group:lb
@@ -70,7 +70,10 @@ fn findings_lie_on_the_path_of_their_packet_or_on_their_resource() {
       Egress(1) udp/53 dropped Bad
       Egress(1) udp/123 dropped Bad
     route-target private-us-east-1b 0.0.0.0/0 igw
-      Private subnet in us-east-1b Bad #1
+      Egress(1) tcp/53 dropped Bad
+      Egress(1) tcp/443 dropped Bad #1
+      Egress(1) udp/53 dropped Bad
+      Egress(1) udp/123 dropped Bad
     nat-delete us-east-1c
       Egress(2) tcp/53 dropped Bad
       Egress(2) tcp/443 dropped Bad
@@ -78,6 +81,10 @@ fn findings_lie_on_the_path_of_their_packet_or_on_their_resource() {
       Egress(2) udp/123 dropped Bad
       NAT gateway in us-east-1c Bad #1
     sg-drop c1 nodes
+      ToNodes(Vpc) tcp/8080 dropped Bad
+      Forward(2) tcp/8080 dropped Bad
+      Peers tcp/7946 dropped Bad
+      Peers udp/7947 dropped Bad
       c1 in us-east-1c Bad #1
     ");
 }
@@ -91,7 +98,10 @@ fn healthy_network_has_no_marks_and_an_accepted_finding_is_not_red() {
     let mut report = document(&fixture);
     report.findings[0].accepted =
         Some(FindingAcceptance { by: "waiver".to_owned(), reason: "a trial".to_owned(), until: None });
-    assert_eq!(describe_marks(fixture.observed_network(), &report), ["ToBalancer(Internet) tcp/8443 Warning #1"]);
+    assert_eq!(
+        describe_marks(fixture.observed_network(), &report),
+        ["ToBalancer(Internet) tcp/8443 dropped Warning #1"]
+    );
 }
 
 /// Returns a numeric attribute of an element.

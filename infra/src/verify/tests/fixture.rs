@@ -45,7 +45,7 @@ impl VerifyFixture {
         fixture
     }
 
-    fn build_surroundings(&self) -> Surroundings {
+    pub(super) fn build_surroundings(&self) -> Surroundings {
         let denied = |direction| SnapshotAclEntry {
             direction,
             number: 32767,
@@ -107,7 +107,7 @@ impl VerifyFixture {
                             id: format!("{id}-{subnet}"),
                             subnet: text(subnet),
                             addresses: vec![self.address_in(subnet, 6)],
-                            public: Some("198.51.100.8".parse().expect("an address")),
+                            public: balancer.internet_facing.then(|| "198.51.100.8".parse().expect("an address")),
                             groups: balancer.groups.iter().map(text).collect(),
                             instance: None,
                             description: format!("ELB app/{}/1", found.name),

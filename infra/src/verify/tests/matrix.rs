@@ -126,7 +126,9 @@ fn witness_is_traced_through_all_layers() {
     );
     assert_witness_delivery(&format!("{open}; {list}"), "KV-SG-004", false, "route");
     let way = ["a", "b", "c"].map(|zone| format!("route-target private-us-east-1{zone} 0.0.0.0/0 igw")).join("; ");
-    assert_witness_delivery(&format!("{open}; {list}; {way}"), "KV-SG-004", true, "nobody");
+    assert_witness_delivery(&format!("{open}; {list}; {way}"), "KV-SG-004", false, "route");
+    let address = "set-field instance/a1 public_address true";
+    assert_witness_delivery(&format!("{open}; {list}; {way}; {address}"), "KV-SG-004", true, "nobody");
     // The ACL allows the packet, but the security group does not.
     assert_witness_delivery(list, "KV-NACL-003", false, "");
     assert_witness_delivery("sg-remove nodes in tcp 7946 group:nodes", "KV-SG-001", false, "security-group");

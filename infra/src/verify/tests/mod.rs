@@ -4,14 +4,17 @@
 //! rules. A brute-force evaluator confirms every witness. To add a defect, add a line.
 
 mod brute;
+mod brute_delivery;
 mod brute_paths;
 mod diagram;
 mod edits;
+mod existing_vpc;
 mod fields;
 pub(crate) mod fixture;
 mod heal;
 mod matrix;
 mod paths_repair;
+mod random_edits;
 mod sg_laws;
 mod traffic_matrix;
 

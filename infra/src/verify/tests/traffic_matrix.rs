@@ -14,7 +14,7 @@ impl VerifyFixture {
     }
 }
 
-fn table(fixture: &VerifyFixture) -> String {
+pub(super) fn table(fixture: &VerifyFixture) -> String {
     let matrix = TrafficMatrix::of(fixture.observed_network()).expect("the cluster exists");
     let text = matrix.render_table(&|_, word| word.to_owned());
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
@@ -38,7 +38,7 @@ fn reference_network_has_no_marks() {
 
 #[test]
 fn each_kind_of_violation_has_its_mark() {
-    let edits = "sg-add nodes in tcp 22 0.0.0.0/0; sg-add lb in tcp 8443 198.51.100.0/24; \
+    let edits = "sg-add nodes in tcp 22 0.0.0.0/0; sg-add lb in tcp 8443 198.51.100.0/24; open-listener 8443; \
         sg-add nodes in tcp 8080 pl-unread; sg-neighbour sg-jenkins vpc 10.0.96.20; \
         sg-add nodes in tcp 7946 sg-jenkins; acl-remove private in 220; route-remove private-us-east-1b 0.0.0.0/0";
     insta::assert_snapshot!(table(&fixture_with_edits(edits)), @r"
@@ -59,9 +59,9 @@ fn each_kind_of_violation_has_its_mark() {
                                            tcp/9100 ✗udp/7947
 
     !port    not in the specification, and it arrives
-    !(port)  not in the specification; only an ACL or a route stops it
+    !(port)  not in the specification; a group admits it, but it does not arrive
     ✗port    in the specification, but blocked
-    ?port    the rule's sources could not be read
+    ?port    the rule could not be read, or the path cannot be followed
     ");
 }
 
@@ -102,7 +102,8 @@ fn internal_load_balancer_is_reached_only_through_routes() {
 fn witness_from_the_internet_arrives_only_at_a_public_load_balancer() {
     for (is_public, mark) in [(true, "!tcp/8443"), (false, "!(tcp/8443)")] {
         let fixture = fixture_with_edits(&format!(
-            "sg-add lb in tcp 8443 198.51.100.0/24; set-field load-balancer/main internet_facing {is_public}"
+            "sg-add lb in tcp 8443 198.51.100.0/24; open-listener 8443; \
+             set-field load-balancer/main internet_facing {is_public}"
         ));
         let report = fixture.report();
         let mut witnesses = report.findings.iter().filter_map(|finding| finding.witness.as_ref());
@@ -141,7 +142,7 @@ fn a_route_of_any_zone_opens_the_nodes() {
     for zone in ["a", "b", "c"] {
         let fixture = fixture_with_edits(&format!(
             "sg-add nodes in tcp 7946 198.51.100.0/24; acl-add private in 90 allow 6 7946 0.0.0.0/0; \
-             route-target private-us-east-1{zone} 0.0.0.0/0 igw"
+             route-target private-us-east-1{zone} 0.0.0.0/0 igw; set-field instance/{zone}1 public_address true"
         ));
         let report = verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[Topic::Reachability].into());
 
@@ -154,7 +155,7 @@ fn a_route_of_any_zone_opens_the_nodes() {
 fn reachability_alone_fails_if_the_matrix_shows_open_or_blocked_traffic() {
     let stride = if std::env::var_os("KVSTORE_DEEP").is_some() { 1 } else { 9 };
     let mut wrong = Vec::new();
-    for defect in defects().filter(|defect| defect.file != "attributes.txt").step_by(stride) {
+    for defect in defects().step_by(stride) {
         let fixture = fixture_with_edits(defect.edits);
         let Some(matrix) = TrafficMatrix::of(fixture.observed_network()) else { continue };
         let report = verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[Topic::Reachability].into());
@@ -167,4 +168,58 @@ fn reachability_alone_fails_if_the_matrix_shows_open_or_blocked_traffic() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
+
+#[test]
+fn what_stops_many_flows_is_named_once() {
+    for (edits, expected, reason) in [
+        ("drop-resource load-balancer/main", &["lb/down"][..], "the load balancer does not exist"),
+        ("drop-resource listener/", &["lb/listener"], "no listener"),
+        (
+            "set-field instance/a1 running false; drop-resource instance/c1",
+            &["node/a1/down", "node/c1/down"],
+            "a1 is stopped",
+        ),
+        ("block-public-access ingress", &["the internet/block-public-access"], "Block Public Access (block-ingress)"),
+    ] {
+        let fixture = fixture_with_edits(edits);
+        let findings =
+            verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[Topic::Reachability].into()).findings;
+
+        assert_eq!(findings.iter().flat_map(|one| one.things.clone()).collect::<Vec<_>>(), expected);
+        assert!(findings[0].summary.contains(reason), "{findings:?}");
+    }
+}
+
+#[test]
+fn unrelated_drift_does_not_hide_block_public_access() {
+    let report = fixture_with_edits("block-public-access ingress; vpc-dns-off").report();
+    assert_eq!(Vec::from_iter(super::finding_check_ids(&report)), ["KV-NET-001", "KV-REACH-001"]);
+}
+
+#[test]
+fn internet_gateway_brings_no_private_client() {
+    let fixture =
+        VerifyFixture::of(NetworkSpec { client_cidrs: vec!["192.168.0.0/16".to_owned()], ..Default::default() });
+
+    assert!(table(&fixture).contains("192.168.0.0/16  (tcp/8080)"), "{}", table(&fixture));
+    assert_eq!(fixture.report().findings, Vec::new());
+}
+
+#[test]
+fn network_without_nat_needs_each_endpoint() {
+    let healthy = VerifyFixture::of(NetworkSpec { nat: Some("none".to_owned()), ..Default::default() });
+    assert!(!table(&healthy).contains(['✗', '?', '(']), "{}", table(&healthy));
+
+    for edit in [
+        "endpoint-without private-us-east-1b",
+        "drop-resource interface-endpoint/ssm",
+        "sg-remove endpoints in tcp 443 group:nodes",
+    ] {
+        let mut fixture = healthy.clone();
+        super::apply(&mut fixture, edit);
+        let report = verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[Topic::Reachability].into());
+
+        assert!(table(&fixture).contains("✗tcp/443") && report.verdict == VerifyVerdict::Fail, "{edit}");
+    }
 }

@@ -157,7 +157,13 @@ mod tests {
             Spec::Vpc(Vpc { cidr, dns_support: true, dns_hostnames: true, other_blocks: [].into() }),
             ResourceStatus::Ready,
         );
-        let subnet = Subnet { vpc: id("vpc-1"), cidr, zone: "us-east-1a".to_owned(), public_addresses: false };
+        let subnet = Subnet {
+            vpc: id("vpc-1"),
+            cidr,
+            zone: "us-east-1a".to_owned(),
+            public_addresses: false,
+            public_access_block: None,
+        };
         let subnet = observed_without_tags("subnet-1".to_owned(), Spec::Subnet(subnet), ResourceStatus::Ready);
         let gateway = |condition| {
             let spec = NatGateway { subnet: id("subnet-1"), address: id("") };

@@ -17,7 +17,7 @@ use crate::provider::aws::client::pages::{convert_all, empty_if_not_found};
 use crate::provider::aws::operation::ResourceContext;
 use crate::provider::aws::scope::ObservationScope;
 use crate::provider::{CloudFailure, FailureClass};
-use crate::resource::{Reference, Spec, Subnet};
+use crate::resource::{PublicAccessBlock, Reference, Spec, Subnet};
 
 const DESCRIBE: &str = "ec2:DescribeSubnets";
 const CREATE: &str = "ec2:CreateSubnet";
@@ -40,8 +40,17 @@ pub(crate) fn to_observed(subnet: &types::Subnet) -> Option<ObservedResource> {
         cidr: subnet.cidr_block()?.parse().ok()?,
         zone: subnet.availability_zone()?.to_owned(),
         public_addresses: subnet.map_public_ip_on_launch()?,
+        public_access_block: public_access_block(subnet),
     };
     Some(observed_with_tags(subnet.subnet_id()?, subnet.tags(), Spec::Subnet(spec), status_of(subnet)))
+}
+
+fn public_access_block(subnet: &types::Subnet) -> Option<PublicAccessBlock> {
+    match subnet.block_public_access_states()?.internet_gateway_block_mode()? {
+        types::BlockPublicAccessMode::BlockIngress => Some(PublicAccessBlock::Ingress),
+        types::BlockPublicAccessMode::BlockBidirectional => Some(PublicAccessBlock::Bidirectional),
+        _ => None,
+    }
 }
 
 fn status_of(subnet: &types::Subnet) -> ResourceStatus {
@@ -140,7 +149,8 @@ mod tests {
         let found = to_observed(&subnet("available")).unwrap();
         let vpc = Reference::Id("vpc-1".to_owned());
         let cidr = "10.0.96.0/19".parse().unwrap();
-        let spec = Subnet { vpc, cidr, zone: "us-east-1a".to_owned(), public_addresses: true };
+        let spec =
+            Subnet { vpc, cidr, zone: "us-east-1a".to_owned(), public_addresses: true, public_access_block: None };
         assert_eq!((found.id.as_str(), found.spec), ("subnet-1", Spec::Subnet(spec)));
     }
 

@@ -182,6 +182,7 @@ pub(super) mod tests {
             cidr: "10.0.96.0/19".parse().unwrap(),
             zone: "us-east-1a".to_owned(),
             public_addresses: false,
+            public_access_block: None,
         };
         let listener = Listener {
             load_balancer: vpc,

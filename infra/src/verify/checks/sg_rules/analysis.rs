@@ -11,6 +11,7 @@ use crate::resource::{Direction, Kind, Peer, Reference, ResourceKey, Spec};
 use crate::verify::check::CheckContext;
 use crate::verify::finding::FindingSubject;
 use crate::verify::layers::groups::{AttachedGroups, GroupRule, ResolvedGroups, RulePeerKind};
+use crate::verify::layers::hosts::HostRole;
 use packets::{Packet, PacketBlock, PacketSet, all_addresses};
 
 /// The inbound and outbound directions, in display order.
@@ -28,7 +29,7 @@ pub(super) struct GroupAnalysis<'a> {
 impl<'a> GroupAnalysis<'a> {
     pub(super) fn of(context: &'a CheckContext<'a>) -> Self {
         let groups = ResolvedGroups::of(context.network, context.snapshot, context.drift);
-        let group_sets = groups.units(context.desired);
+        let group_sets = vec![groups.attached(HostRole::Node), groups.attached(HostRole::Balancer)];
         let desired_ids = context.drift.ids.iter().map(|(_, id)| id.as_str()).collect();
         Self { context, groups, group_sets, desired_ids }
     }

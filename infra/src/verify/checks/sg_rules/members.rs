@@ -2,16 +2,21 @@
 //!
 //! It uses the interfaces if they were observed, because a secondary one may have other groups, and the instance's
 //! attributes otherwise. A group that does not exist is not reported as detached. The load balancer's groups are
-//! checked as an ordinary difference.
+//! an ordinary difference, and are reported here too if they change what it admits or may send.
 
 use std::collections::BTreeSet;
 
+use packets::PacketSet;
+
 use super::analysis::GroupAnalysis;
 use crate::network::ClusterGroup;
-use crate::resource::{Kind, Reference, ResourceKey, Spec};
+use crate::resource::{Direction, Kind, Reference, ResourceKey, Spec};
 use crate::verify::check::{Check, CheckContext};
 use crate::verify::defects::GroupDefect;
-use crate::verify::finding::{Finding, FindingSubject};
+use crate::verify::finding::{Finding, FindingSubject, Witness};
+use crate::verify::layers::delivery::{Cause, Effect};
+use crate::verify::layers::hosts::HostRole;
+use crate::verify::layers::subnet_acls::familiar_witness;
 use crate::verify::snapshot::Interface;
 
 /// The group differences of one instance interface, or of the instance itself.
@@ -82,22 +87,73 @@ fn group_name_or_id(context: &CheckContext<'_>, id: &str) -> String {
 }
 
 pub(super) fn check_missing_attachments(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    attachment_findings(
+    let mut findings = attachment_findings(
         check,
         context,
         |diff| &diff.lacking,
         |instance, groups| GroupDefect::Lacks { instance, groups },
-    )
+    );
+    findings.extend(balancer_lacks_group(check, context));
+    findings
 }
 
 /// Reports instances that have a security group which is not desired for them.
 pub(super) fn check_extra_attachments(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    attachment_findings(
+    let mut findings = attachment_findings(
         check,
         context,
         |diff| &diff.unwanted,
         |instance, groups| GroupDefect::Carries { instance, groups },
-    )
+    );
+    findings.extend(balancer_carries_group(check, context));
+    findings
+}
+
+/// Reports a load balancer that refuses intended traffic because its own group is detached.
+fn balancer_lacks_group(check: &Check, context: &CheckContext<'_>) -> Option<Finding> {
+    let groups = GroupAnalysis::of(context).groups;
+    let own = groups.id(ClusterGroup::LoadBalancer)?.to_owned();
+    let balancer = groups.hosts.iter().find(|host| host.role == HostRole::Balancer && !host.groups.contains(&own))?;
+
+    let reachability = context.reachability();
+    let refused =
+        reachability.delivery.requests(|one| one.cause == Cause::Groups(balancer.role) && one.effect == Effect::Drops);
+    let packet = familiar_witness(
+        context.network,
+        &refused.intersection(&reachability.specified).difference(&reachability.ignored),
+    )?;
+    balancer_finding(check, context, &[own], Witness::blocked(packet))
+}
+
+/// Reports the further groups through which the load balancer admits unintended traffic.
+fn balancer_carries_group(check: &Check, context: &CheckContext<'_>) -> Option<Finding> {
+    let groups = GroupAnalysis::of(context).groups;
+    let mut ids = Vec::new();
+    let mut excess = PacketSet::none();
+    for id in groups.attached(HostRole::Balancer).others {
+        let unintended = context.reachability().unintended(HostRole::Balancer);
+        let admitted = groups.admitted(&[&id], Direction::In, &packets::all_addresses()).intersection(&unintended);
+        if !admitted.is_empty() {
+            excess = excess.union(&admitted);
+            ids.push(id);
+        }
+    }
+    balancer_finding(check, context, &ids, Witness::passing(familiar_witness(context.network, &excess)?))
+}
+
+fn balancer_finding(check: &Check, context: &CheckContext<'_>, ids: &[String], witness: Witness) -> Option<Finding> {
+    let key = ResourceKey::new(Kind::LoadBalancer, "main");
+    let kept = context.compared.kept.get(&key)?;
+    let instance = &kept.resource.name;
+    let groups: &Vec<String> = &ids.iter().map(|id| group_name_or_id(context, id)).collect();
+    let defect = if witness.passes {
+        GroupDefect::Carries { instance, groups }
+    } else {
+        GroupDefect::Lacks { instance, groups }
+    };
+
+    let finding = check.finding(FindingSubject::kept(kept), &[format!("lb/{}", groups.join(","))], &defect);
+    Some(Finding { witness: Some(witness), because: ids.to_vec(), desired: vec![key], ..finding })
 }
 
 /// Returns one finding per interface with wrong groups. `wrong_groups` selects either the missing or the unwanted ones,

@@ -122,7 +122,8 @@ pub(super) fn blocked_rules<'a>(
     direction: Direction,
 ) -> Vec<(IntendedRule<'a>, PacketSet)> {
     let member_addresses = attached.local_addresses();
-    let ids: Vec<&str> = attached.ids.iter().map(|(_, id)| *id).collect();
+    let ids: Vec<&str> =
+        attached.ids.iter().map(|(_, id)| *id).chain(attached.others.iter().map(String::as_str)).collect();
     let has_unreadable_rule = analysis.groups.rules_of(&ids, direction).iter().any(|rule| rule.form.is_err());
     if has_unreadable_rule {
         return Vec::new();

@@ -211,9 +211,9 @@ pub(super) const CHECKS: &[Check] = &[
     Check {
         id: "KV-SG-013",
         severity: Severity::High,
-        title: "No instance has an unexpected security group",
+        title: "No instance or load balancer has an unexpected security group",
         rationale: "The rules of all groups on an interface add up, so one permissive group defeats the others.",
-        fix: "detach the group from the instance",
+        fix: "detach the group from the instance or load balancer",
         example: "node-a1 has launch-wizard-1 attached, which is not intended",
         run: members::check_extra_attachments,
         ..BASE_ATTACHMENT_CHECK
@@ -221,9 +221,9 @@ pub(super) const CHECKS: &[Check] = &[
     Check {
         id: "KV-SG-014",
         severity: Severity::High,
-        title: "Every instance has its security groups",
+        title: "Every instance and load balancer has its security groups",
         rationale: "A node without the nodes' group is unreachable, and the other nodes drop its traffic.",
-        fix: "attach the group to the instance",
+        fix: "attach the group to the instance or load balancer",
         example: "node-a1 lacks kvstore-dev-sg-nodes",
         ..BASE_ATTACHMENT_CHECK
     },

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::subnets::SUBNETS;
-use crate::verify::exposure::inventory::Addressing;
+use crate::verify::exposure::inventory::{Addressing, SubnetAddressing};
 use crate::verify::terraform::document::TerraformResource;
 use crate::verify::terraform::reader::ResourceReader;
 
@@ -74,6 +74,11 @@ impl<'r, 'a> PublicAddressing<'r, 'a> {
     /// Whether a subnet gives new interfaces an IPv6 address.
     pub(super) fn subnet_ipv6(&self, subnet: Option<&str>) -> Addressing {
         read_flag(self.subnet(subnet), "assign_ipv6_address_on_creation")
+    }
+
+    pub(super) fn of_subnets(&self) -> BTreeMap<String, SubnetAddressing> {
+        let addressing = |id| SubnetAddressing { ipv4: self.subnet_ipv4(Some(id)), ipv6: self.subnet_ipv6(Some(id)) };
+        self.subnets.keys().map(|id| (id.clone(), addressing(id))).collect()
     }
 
     /// Adds Elastic IPs to what is known about the resource's own address.

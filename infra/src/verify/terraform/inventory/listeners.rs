@@ -9,7 +9,7 @@ use packets::{TCP, UDP};
 use serde_json::Value;
 
 use crate::verify::exposure::inventory::{Forwarding, GroupMember, Listener, TargetGroup, TargetRegistration};
-use crate::verify::terraform::document::TerraformResource;
+use crate::verify::terraform::document::{TerraformResource, has_mark};
 use crate::verify::terraform::reader::{ResourceReader, value_at_path};
 
 const BALANCERS: &[&str] = &["aws_lb", "aws_alb"];
@@ -39,6 +39,15 @@ pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) 
         }
     }
 
+    for item in reader.document().data.iter().filter(|item| !has_mark(&item.unknown)) {
+        let id = item.text("arn").map_or_else(|| reader.id(item), str::to_owned);
+        if BALANCERS.contains(&item.kind.as_str()) {
+            forwarding.looked_up_balancers.insert(id, super::members::looked_up_balancer(reader, item));
+        } else if TARGET_GROUPS.contains(&item.kind.as_str()) {
+            forwarding.looked_up_target_groups.insert(id, target_group(item));
+        }
+    }
+
     // The unknown targets get no public address, so that they are reachable only through their listener.
     let listeners: BTreeSet<&String> = forwarding.listeners.iter().map(|listener| &listener.place).collect();
     members.extend(listeners.into_iter().map(|place| GroupMember {
@@ -51,7 +60,7 @@ pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) 
 }
 
 /// A sensitive port counts as unknown, because a finding would reveal it.
-fn port_at(item: &TerraformResource, path: &[&str]) -> Option<u16> {
+pub(super) fn port_at(item: &TerraformResource, path: &[&str]) -> Option<u16> {
     if item.is_sensitive(path) {
         return None;
     }
@@ -64,8 +73,8 @@ fn block_indexes(item: &TerraformResource, path: &[&str]) -> Vec<String> {
     (0..count).map(|index| index.to_string()).collect()
 }
 
-/// Returns one listener for each IP protocol that the resource accepts. There are none if its load balancer is unknown,
-/// or if its protocol, such as HTTP, is not one of a network load balancer.
+/// Returns one listener for each IP protocol that the resource accepts. There are none if its protocol, such as HTTP,
+/// is not one of a network load balancer.
 fn listeners<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Vec<Listener> {
     let protocols: &[u8] = match item.text("protocol").unwrap_or_default().to_ascii_uppercase().as_str() {
         "TCP" | "TLS" => &[TCP],
@@ -73,7 +82,7 @@ fn listeners<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Ve
         "TCP_UDP" | "TCP_QUIC" => &[TCP, UDP],
         _ => return Vec::new(),
     };
-    let Some(balancer) = reader.single_id(item, "load_balancer_arn", BALANCERS) else { return Vec::new() };
+    let balancer = reader.single_id(item, "load_balancer_arn", BALANCERS).unwrap_or_default();
 
     let listener = |&protocol| Listener {
         place: item.address.clone(),

@@ -4,13 +4,16 @@
 //! the AWS provider uses throughout. They may also use any other group, unless they are known to have no interfaces, so
 //! no packet is reported as stopped when it might arrive there.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde_json::Value;
 
 use super::addressing::{INTERFACE_OWNERS, PublicAddressing};
 use super::subnets::SUBNETS;
-use crate::verify::exposure::inventory::{Addressing, GroupMember};
+use crate::verify::exposure::inventory::{
+    Addressing, GroupMember, LaunchSettings, LaunchTemplate, Launches, TemplateUser,
+};
 use crate::verify::terraform::document::{TerraformResource, has_mark};
 use crate::verify::terraform::reader::{GROUP, ResourceReader, value_at_path};
 
@@ -28,6 +31,9 @@ const TEMPLATE_BLOCKS: [&[&str]; 4] = [
     &["compute_resources", "0", "launch_template", "0"],
 ];
 const TEMPLATE_ATTRIBUTES: [&str; 4] = ["id", "name", "launch_template_id", "launch_template_name"];
+/// Prefixes of the resource types whose `port` is that of a database or a cache.
+const DATABASES: &[&str] =
+    &["aws_db_instance", "aws_rds_", "aws_docdb_", "aws_neptune_", "aws_redshift", "aws_elasticache_", "aws_memorydb_"];
 const GROUP_ATTACHMENT: &str = "aws_network_interface_sg_attachment";
 
 /// Prefixes of resource types that neither have network interfaces nor assign groups to any.
@@ -111,6 +117,47 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> Vec<GroupMember> {
     members
 }
 
+/// Reads the launch templates, and the resources that launch from a template of another configuration.
+pub(super) fn read_launches(reader: &ResourceReader<'_>) -> Launches {
+    let member_reader = MemberReader { reader, addressing: PublicAddressing::read(reader) };
+    let document = reader.document();
+    let mut launches = Launches { subnets: member_reader.addressing.of_subnets(), ..Launches::default() };
+
+    let mut used = BTreeSet::new();
+    for item in &document.items {
+        match member_reader.launch_template(item) {
+            Some(template) => used.extend([&template.address]),
+            None => launches.users.extend(member_reader.template_user(item)),
+        }
+    }
+
+    let is_template = |item: &&TerraformResource| [LAUNCH_TEMPLATE, LAUNCH_CONFIGURATION].contains(&item.kind.as_str());
+    // A data source that is read during the apply has no settings yet.
+    let lookups = document.data.iter().filter(|item| !has_mark(&item.unknown));
+    launches.templates.extend(document.items.iter().chain(lookups).filter(is_template).map(|item| LaunchTemplate {
+        place: item.address.clone(),
+        id: item.text("id").map(str::to_owned),
+        name: item.text("name").map(str::to_owned),
+        is_looked_up: item.is_data(),
+        has_local_user: used.contains(&item.address),
+        settings: member_reader.launch_settings(item),
+    }));
+    launches
+}
+
+/// Reads the load balancer of a data source.
+pub(super) fn looked_up_balancer<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Vec<GroupMember> {
+    let mut members = MemberReader { reader, addressing: PublicAddressing::read(reader) }.load_balancer(item);
+    members.retain(|member| !member.is_placeholder());
+    members
+}
+
+pub(super) fn database_ports(reader: &ResourceReader<'_>) -> BTreeMap<String, u16> {
+    let databases =
+        reader.document().items.iter().filter(|item| DATABASES.iter().any(|one| item.kind.starts_with(one)));
+    databases.filter_map(|item| Some((item.address.clone(), super::listeners::port_at(item, &["port"])?))).collect()
+}
+
 /// The attribute through which a plan most likely exposes a member: one that it changes.
 pub(super) fn changed_attribute(item: &TerraformResource, before: &TerraformResource) -> Option<&'static str> {
     let mut names = [GROUP_ATTRIBUTES, PUBLIC_ATTRIBUTES, &["internal"], SUBNET_ATTRIBUTES].into_iter().flatten();
@@ -121,7 +168,7 @@ fn unknown_member(item: &TerraformResource) -> GroupMember {
     GroupMember { place: item.address.clone(), ..GroupMember::default() }
 }
 
-fn in_subnets(member: GroupMember, subnets: Option<Vec<String>>) -> Vec<GroupMember> {
+pub(super) fn in_subnets(member: GroupMember, subnets: Option<Vec<String>>) -> Vec<GroupMember> {
     match subnets.filter(|all| !all.is_empty()) {
         Some(all) => all.into_iter().map(|id| GroupMember { subnet: Some(id), ..member.clone() }).collect(),
         None => vec![member],
@@ -400,6 +447,42 @@ impl<'a> MemberReader<'_, 'a> {
         let mut present_blocks = TEMPLATE_BLOCKS.into_iter().filter(|block| value_at_path(item, block).is_some());
         let template = present_blocks.find_map(template_named_in);
         template.or_else(|| self.named(item, &["launch_configuration"], LAUNCH_CONFIGURATION))
+    }
+
+    /// Reads a resource that names a template, unless it is an instance that already has its groups.
+    fn template_user(&self, item: &'a TerraformResource) -> Option<TemplateUser> {
+        let named_by = |names: [&str; 2]| {
+            let blocks = TEMPLATE_BLOCKS.iter().filter_map(|block| value_at_path(item, block));
+            blocks.flat_map(|block| names.map(|name| block[name].as_str())).flatten().find(|text| !text.is_empty())
+        };
+        let template_id = named_by(["id", "launch_template_id"]).map(str::to_owned);
+        let template_name =
+            named_by(["name", "launch_template_name"]).or(item.text("launch_configuration")).map(str::to_owned);
+        if template_id.is_none() && template_name.is_none() {
+            return None;
+        }
+
+        let mut settings = self.launch_settings(item);
+        if matches!(item.kind.as_str(), "aws_instance" | "aws_spot_instance_request") {
+            if item.text("id").is_some() || settings.groups != Some(Vec::new()) {
+                return None;
+            }
+            if self.addressing.with_elastic_ips(item, Addressing::Unknown) == Addressing::Public {
+                settings.ipv4 = Some(Addressing::Public);
+            }
+        }
+        Some(TemplateUser { place: item.address.clone(), template_id, template_name, settings })
+    }
+
+    fn launch_settings(&self, item: &'a TerraformResource) -> LaunchSettings {
+        let requested = requested_addressing(item);
+        let is_chosen = requested != Addressing::Unknown || self.may_request_public_address(item);
+        LaunchSettings {
+            groups: self.groups(item),
+            subnets: self.ids(item, SUBNET_ATTRIBUTES, SUBNETS),
+            ipv4: is_chosen.then_some(requested),
+            ipv6: ipv6_with_template(Some(item), Addressing::Private),
+        }
     }
 
     /// Whether a resource launches from a template that is known only after the apply, and may be any in the plan.

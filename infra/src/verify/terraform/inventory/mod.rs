@@ -4,14 +4,15 @@
 //! groups that AWS creates, `members` the resources that use groups, `addressing` their public addresses, `listeners`
 //! what network load balancers forward to them, and `subnets` routes and network ACLs. `prior` reads the state before a
 //! plan, `lineage` matches its groups to the planned ones, and `omissions` recognizes a targeted plan. `lookups` fills
-//! deferred data sources, `edits` finds changed attributes, and `units` merges configurations. Any other value that is
-//! not known before the apply stays unknown.
+//! deferred data sources, `edits` finds changed attributes, and `units` merges configurations, across which `launches`
+//! joins launch templates. Any other value that is not known before the apply stays unknown.
 
 mod addressing;
 mod completion;
 mod edits;
 mod groups;
 mod implicit;
+mod launches;
 mod lineage;
 mod listeners;
 mod lookups;
@@ -135,6 +136,7 @@ pub fn read_unit(
     if document.is_plan {
         attach_prior(&mut inventory, prior_inventory(&document, prior_resources));
     }
+    launches::join(&mut inventory);
 
     if !unit.is_empty() {
         if gap.is_some() {
@@ -198,6 +200,8 @@ fn read_inventory<'a>(
 ) -> Inventory {
     let mut inventory = Inventory {
         members: members::read(reader),
+        launches: members::read_launches(reader),
+        database_ports: members::database_ports(reader),
         subnets: subnets::read(reader),
         ..groups::read(reader, source, undecided, notes)
     };

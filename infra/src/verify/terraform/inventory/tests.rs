@@ -2,6 +2,7 @@
 //!
 //! kvctl's process tests cover a plan that Terraform itself made.
 
+mod joins;
 mod load_balancers;
 mod pull_requests;
 mod stacks;

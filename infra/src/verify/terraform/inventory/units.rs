@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::AllGroups;
 use crate::resource::SecurityGroupRule;
-use crate::verify::exposure::inventory::{InputGap, Inventory, InventoryGroup};
+use crate::verify::exposure::inventory::{Addressing, InputGap, Inventory, InventoryGroup};
 
 impl AllGroups {
     /// Adds another unit.
@@ -25,6 +25,7 @@ impl AllGroups {
             merge_inventory(prior, std::mem::take(&mut *other_prior));
         }
         merge_inventory(&mut self.inventory, other.inventory);
+        super::launches::join(&mut self.inventory);
         self.taken = self.taken.max(other.taken);
         self.has_source_files &= other.has_source_files;
         self.notes.extend(other.notes);
@@ -71,6 +72,19 @@ fn merge_inventory(merged: &mut Inventory, other: Inventory) {
     merged.forwarding.target_groups.extend(other.forwarding.target_groups);
     merged.forwarding.registrations.extend(other.forwarding.registrations);
     merged.forwarding.places.extend(other.forwarding.places);
+    merged.forwarding.looked_up_balancers.extend(other.forwarding.looked_up_balancers);
+    merged.forwarding.looked_up_target_groups.extend(other.forwarding.looked_up_target_groups);
+    merged.launches.templates.extend(other.launches.templates);
+    merged.launches.users.extend(other.launches.users);
+    merged.launches.unjoined.extend(other.launches.unjoined);
+    merged.database_ports.extend(other.database_ports);
+    for (id, subnet) in other.launches.subnets {
+        // A data source shows a subnet as it was before the plan, so a public address wins.
+        let known = merged.launches.subnets.entry(id).or_insert(subnet);
+        for (known, other) in [(&mut known.ipv4, subnet.ipv4), (&mut known.ipv6, subnet.ipv6)] {
+            *known = if other == Addressing::Public { other } else { known.or(other) };
+        }
+    }
 
     // Only one reason for incomplete input is kept. A failed plan takes precedence, because no waiver accepts it.
     if merged.gap.is_none() || other.gap == Some(InputGap::Errored) {

@@ -13,6 +13,7 @@ pub(in crate::verify::tests) const EDITS: &[(&str, Edit)] = &[
     ("vpc-dns-off", vpc_dns_off),
     ("subnet-public", |bed, words| edit_subnet(bed, words, |subnet, _| subnet.public_addresses = true)),
     ("subnet-zone", |bed, words| edit_subnet(bed, words, |subnet, to| to[0].clone_into(&mut subnet.zone))),
+    ("block-public-access", block_public_access),
     ("neighbour", add_foreign_subnet),
     ("igw-detach", igw_detach),
     ("igw-delete", igw_delete),
@@ -63,6 +64,16 @@ fn rebuild_with_rule(fixture: &mut VerifyFixture, args: &[&str]) {
         description: "asked for".to_owned(),
     });
     *fixture = VerifyFixture::of(draft);
+}
+
+/// `ingress|bidirectional [SUBNET]`: turns on VPC Block Public Access, with an exclusion for one subnet.
+fn block_public_access(fixture: &mut VerifyFixture, args: &[&str]) {
+    for found in &mut fixture.snapshot.observed.found {
+        let is_excluded = found.role().is_some_and(|role| args.contains(&role));
+        if !is_excluded && let Spec::Subnet(subnet) = &mut found.spec {
+            subnet.public_access_block = serde_json::from_value(args[0].into()).expect("a mode");
+        }
+    }
 }
 
 fn vpc_dns_off(fixture: &mut VerifyFixture, _words: &[&str]) {

@@ -20,6 +20,8 @@ pub(in crate::verify::tests) const EDITS: &[(&str, Edit)] = &[
     ("sg-split", split),
     ("sg-describe", set_rule_description),
     ("sg-neighbour", add_foreign_group),
+    ("sg-foreign-rule", add_foreign_rule),
+    ("balancer-groups", set_balancer_groups),
     ("sg-prefix-list", add_prefix_list),
     ("sg-ipv6", enable_ipv6),
     ("sg-carry", attach_group),
@@ -126,6 +128,26 @@ fn add_foreign_group(fixture: &mut VerifyFixture, args: &[&str]) {
     if let Some(address) = args.get(2) {
         add_interface(fixture, address, args[0]);
     }
+}
+
+/// `RULE`: adds a rule to a foreign group.
+fn add_foreign_rule(fixture: &mut VerifyFixture, args: &[&str]) {
+    let rule = parse_rule(fixture, args);
+    let group = fixture.snapshot.surroundings.groups.as_mut().expect("taken").get_mut(args[0]).expect("added");
+    group.rules.insert(format!("sgr-{}-{}", args[0], group.rules.len()), rule);
+}
+
+/// `GROUP…`: replaces the groups of the load balancer.
+fn set_balancer_groups(fixture: &mut VerifyFixture, args: &[&str]) {
+    let groups: Vec<String> = args.iter().map(|name| resolve_group_id(fixture, name)).collect();
+    for found in &mut fixture.snapshot.observed.found {
+        if let Spec::LoadBalancer(balancer) = &mut found.spec {
+            balancer.groups = groups.iter().cloned().map(Reference::Id).collect();
+        }
+    }
+
+    let interfaces = fixture.snapshot.surroundings.interfaces.iter_mut().flatten();
+    interfaces.filter(|one| one.description.starts_with("ELB ")).for_each(|one| one.groups.clone_from(&groups));
 }
 
 fn add_interface(fixture: &mut VerifyFixture, address: &str, group: &str) {

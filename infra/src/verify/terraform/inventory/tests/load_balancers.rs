@@ -10,13 +10,13 @@ use super::{UndecidedBlocks, read_unit, resource, rule, with};
 use crate::verify::exposure::{verify, verify_changes};
 use crate::verify::finding::VerifyVerdict::{Fail, Pass, Unknown};
 
-const BALANCER: usize = 0;
+pub(super) const BALANCER: usize = 0;
 const LISTENER: usize = 1;
-const TARGET_GROUP: usize = 2;
+pub(super) const TARGET_GROUP: usize = 2;
 const ATTACHMENT: usize = 3;
 
 /// A public load balancer without groups that forwards port 2222 to SSH, with changes to the values of its parts.
-fn forwarding(changes: &[(usize, Value)]) -> Vec<Value> {
+pub(super) fn forwarding(changes: &[(usize, Value)]) -> Vec<Value> {
     let balancer = json!({"id": "lb-1", "load_balancer_type": "network", "internal": false, "subnets": ["subnet-1"]});
     let action = json!({"type": "forward", "target_group_arn": "tg-1"});
     let listener = json!({"load_balancer_arn": "lb-1", "protocol": "TCP", "port": 2222, "default_action": [action]});
@@ -36,13 +36,13 @@ fn forwarding(changes: &[(usize, Value)]) -> Vec<Value> {
 }
 
 /// The network with a private instance in this group, and a group that opens port 2222 to these sources.
-fn existing(target_group: &str, balancer_sources: &str) -> Vec<Value> {
+pub(super) fn existing(target_group: &str, balancer_sources: &str) -> Vec<Value> {
     let own =
         vec![instance("subnet-2", false, target_group), group("front", Some("sg-5"), "front", 2222, balancer_sources)];
     [network(), own].concat()
 }
 
-fn with_open_instance() -> Vec<Value> {
+pub(super) fn with_open_instance() -> Vec<Value> {
     existing("sg-2", "0.0.0.0/0")
 }
 

@@ -62,7 +62,7 @@ fn launch_template(interface: Value) -> Value {
     resource("aws_launch_template.t", json!({"id": "lt-1", "network_interfaces": [interface]}))
 }
 
-fn scaling_group(template: &Value) -> Value {
+pub(super) fn scaling_group(template: &Value) -> Value {
     resource("aws_autoscaling_group.a", json!({"launch_template": [template], "vpc_zone_identifier": ["subnet-1"]}))
 }
 
@@ -261,4 +261,12 @@ fn data_source_names_a_source_group_of_another_stack() {
         let request = PullRequest { denied, ..PullRequest::adding(&network(), &new) };
         assert_eq!((request.verdict(), request.notes()), (verdict, String::new()), "{denied}");
     }
+}
+
+#[test]
+fn every_name_that_matches_no_group_is_noted() {
+    let denied = "{from: a, to: b, reason: x}, {from: c, to: d, reason: x}, \
+        {from: 0.0.0.0/0, to: '*', except: [{from: wbe}, {from: web, to: shh}], reason: x}";
+    let notes = PullRequest { denied, ..PullRequest::adding(&network(), &[]) }.notes();
+    assert!(notes.contains(": a, b, c, d;") && notes.ends_with(": shh, wbe"), "{notes}");
 }
