@@ -161,6 +161,14 @@ class ActionTest(unittest.TestCase):
             self.assertIn(f"## kvctl verify: {heading}\n", self.github.comments[0]["body"])
             self.assertIn("- policy.yaml: the file is empty", self.github.comments[0]["body"])
 
+    def test_pass_warns_of_what_was_not_checked(self) -> None:
+        self.assertNotIn("::warning::", self.step(fail_on="critical").stdout)
+
+        (self.workspace / "policy.yaml").write_text("denied: [{from: internet, to: prod-bd, reason: audit}]")
+        result = self.step(fail_on="critical", policy="policy.yaml")
+        warnings = [line for line in result.stdout.splitlines() if line.startswith("::warning::")]
+        self.assertEqual((result.returncode, ["prod-bd" in line for line in warnings]), (0, [True]))
+
     def test_failed_run_replaces_the_earlier_report(self) -> None:
         self.step(fail_on="critical")
         (self.workspace / "net/plan.json").write_text("{}")

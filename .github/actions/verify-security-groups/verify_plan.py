@@ -137,6 +137,18 @@ def log(text: str) -> None:
     print(f"::stop-commands::{token}\n{text}\n::{token}::", flush=True)
 
 
+def warn_of_notes(stack: str, result: subprocess.CompletedProcess[str]) -> None:
+    """Shows what kvctl did not check, since nobody opens the summary of a job that passes.
+
+    Beside a report, standard error has only its notes. They share one annotation, because GitHub shows only ten.
+    """
+    notes = [line for line in result.stderr.splitlines() if not re.match(r"read \d+ plans? from |$", line)]
+    # A stack without security groups leaves nothing unchecked.
+    notes = [line for line in notes if not line.endswith(" has no security groups or rules")]
+    if notes and result.returncode in REPORTING_EXIT_CODES:
+        annotate("warning", "\n".join([f"kvctl did not check or apply everything for {stack}:", *notes]))
+
+
 def compose(stack: str, result: subprocess.CompletedProcess[str]) -> str:
     """A failed run gets a report too, so that the comment does not keep showing an earlier pass."""
     report = result.stdout
@@ -214,6 +226,7 @@ def main() -> int:
     stack = setting("name") or os.path.relpath(setting("plan"))
     result = run_kvctl(kvctl, "--changes", f"--fail-on={setting('fail-on')}", "-o", "markdown")
     log(result.stdout + result.stderr)
+    warn_of_notes(stack, result)
     report = compose(stack, result)
     (directory / "report.md").write_text(report, encoding="utf-8")
     append("GITHUB_STEP_SUMMARY", report)
