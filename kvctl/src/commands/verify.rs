@@ -2,7 +2,9 @@
 //!
 //! The work is done by `cluster::verify`.
 
-use std::path::PathBuf;
+mod file_argument;
+
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use infra::verify::check::Topic;
@@ -22,15 +24,20 @@ use crate::units;
 #[command(after_help = "Output formats (-o): table, json, jsonl, sarif, junit, markdown.\n\
     Exit codes: 0 no findings, 10 findings, 11 result unknown. To explain a finding: kvctl explain ID.\n\n\
     Examples:\n  kvctl verify\n  kvctl verify --from spec -f cluster.yaml --diagram network.svg\n  \
-    kvctl verify sg-rules --all-groups --from terraform-plan plan.json\n  \
+    kvctl verify sg-rules plan.json\n  \
     kvctl verify sg-rules --changes --from terraform-plan tfplan -o markdown")]
 #[command(group = clap::ArgGroup::new("any_groups").args(["all_groups", "changes"]).multiple(true))]
+#[command(group = clap::ArgGroup::new("any_groups_or_file").args(["all_groups", "changes", "name"]).multiple(true))]
 pub struct VerifyArgs {
     /// Group of checks to run
-    #[arg(value_enum, default_value_t = TopicArg::All)]
+    #[arg(value_parser = file_argument::TopicParser, default_value = "all")]
     pub what: TopicArg,
-    /// Name of the cluster [default: that of the context, else as for other commands]
+    /// Name of the cluster, or a file: a cluster.yaml, or any that --from reads. With sg-rules, a plan, a state or AWS's
+    /// JSON implies --all-groups [default: the cluster of the context, else as for other commands]
     pub name: Option<String>,
+    #[arg(skip)]
+    #[doc(hidden)]
+    pub suggests_clusters: bool,
     /// Specification file to check against [default: the one last applied by `cluster up`, else the reference network]
     #[arg(short, long, value_name = "CLUSTER.YAML")]
     pub file: Option<PathBuf>,
@@ -87,19 +94,19 @@ pub struct VerifyArgs {
     pub probe: bool,
     /// With sg-rules: report what the internet can reach through every security group of an account, plan or state.
     /// Needs no cluster; -f names a file with `denied` rows and waivers
-    #[arg(long, conflicts_with_all = ["name", "fix", "undo", "probe", "save_snapshot"])]
+    #[arg(long, conflicts_with_all = ["fix", "undo", "probe", "save_snapshot"])]
     pub all_groups: bool,
     /// Like --all-groups, but list what a Terraform plan opens and closes, and fail only on new openings
-    #[arg(long, conflicts_with_all = ["name", "fix", "undo", "probe", "save_snapshot", "watch", "write_baseline"])]
+    #[arg(long, conflicts_with_all = ["fix", "undo", "probe", "save_snapshot", "watch", "write_baseline"])]
     #[doc(hidden)]
     pub changes: bool,
     /// Directory of the Terraform configuration, for --all-groups and --changes [default: that of the plan or state,
     /// else the current one]
-    #[arg(long, value_name = "DIR", requires = "any_groups")]
+    #[arg(long, value_name = "DIR", requires = "any_groups_or_file")]
     #[doc(hidden)]
     pub source_dir: Option<PathBuf>,
     /// Report what a plan does not show as unknown: security groups of other stacks, and rules that -target may have left out
-    #[arg(long, requires = "any_groups")]
+    #[arg(long, requires = "any_groups_or_file")]
     #[doc(hidden)]
     pub strict: bool,
     /// Region for --all-groups [default: from the file, AWS_REGION or the profile]
@@ -256,6 +263,7 @@ async fn observe_and_report(
         probe: verify.probe,
         changes: verify.changes,
         source_dir: verify.source_dir.clone(),
+        suggests_clusters: verify.suggests_clusters,
         strict: verify.strict,
         region: verify.region.clone(),
     };
@@ -286,11 +294,13 @@ fn parse_source(args: &[String]) -> Result<Option<Input>, CommandError> {
         (Some(word @ ("terraform-plan" | "terraform-state" | "describe-security-groups" | "snapshot")), None) => {
             return Err(CommandError::usage(format!("--from {word} needs a file")));
         }
-        (Some(word), _) => {
-            return Err(CommandError::usage(format!("--from {word}: unknown source")).hint(
+        (Some(word), file) => {
+            let error = CommandError::usage(format!("--from {word}: unknown source")).hint(
                 "valid sources: live, terraform-plan FILE, terraform-state FILE, describe-security-groups FILE, \
                     snapshot FILE, local, spec",
-            ));
+            );
+            let path = file.as_deref().unwrap_or(Path::new(word));
+            return Err(if path.exists() { error.hint(file_argument::check_file_hint(path)) } else { error });
         }
     };
     Ok(Some(from))

@@ -37,7 +37,7 @@ pub(crate) fn run_guard() -> ExitCode {
 }
 
 /// Resolves the settings and runs the command. The internal helper commands, `Detach` and `Guard`, need no settings.
-fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
+fn execute(mut cli: Cli) -> Result<ExitCode, CommandError> {
     match &cli.command {
         // `detach` replaces this process with the daemon, and returns only on failure.
         Command::Detach(detach) => return Err(commands::detach(detach)),
@@ -63,13 +63,16 @@ fn execute(cli: Cli) -> Result<ExitCode, CommandError> {
     }
     let interruption = session.interruption.clone();
     signals::supervise(&start_runtime()?, &interruption, move || {
-        select_target_and_run(&mut session, &cli.command).unwrap_or_else(|error| report(&error))
+        select_target_and_run(&mut session, &mut cli.command).unwrap_or_else(|error| report(&error))
     })
 }
 
 /// The work of the command's thread. The target is selected here, where a signal can end kvctl, because reading its
 /// specification from a pipe can block.
-fn select_target_and_run(session: &mut Session, command: &Command) -> Result<Exit, CommandError> {
+fn select_target_and_run(session: &mut Session, command: &mut Command) -> Result<Exit, CommandError> {
+    if let Command::Verify(args) = command {
+        args.resolve_file_argument(session).map_err(|error| error.complete(&session.ui.caller))?;
+    }
     let target = select_target(session, command)?;
     let result = run_until_aborted(session, target.as_ref(), command);
     result.map_err(|error| complete_error(session, target.as_ref(), error))

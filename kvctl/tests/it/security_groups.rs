@@ -2,6 +2,8 @@
 //!
 //! The plan is one that Terraform made. Its configuration lies in a subdirectory of a repository.
 
+mod first_try;
+
 use std::fs;
 
 use serde_json::{Value, json};

@@ -1,10 +1,10 @@
 //! The subject of `verify sg-rules --all-groups`: every security group of an account's region, a plan or a state.
 //!
-//! There is no cluster, so nothing is read from the state directory. The checks are in `infra::verify::exposure`.
+//! It needs no cluster. The checks are in `infra::verify::exposure`.
 
 use std::path::{Path, PathBuf};
 
-use infra::network::GroupPolicy;
+use infra::network::{GroupPolicy, NetworkSpec};
 use infra::spec;
 use infra::verify::check::Topic;
 use infra::verify::exposure::{inventory::Inventory, read_described_groups, unseen_group_notes};
@@ -15,9 +15,11 @@ use super::files::read;
 use super::input::{self, check_source, terraform_read_error};
 use super::options::{Input, VerifyOptions};
 use super::source_dir::SourceDir;
-use super::terragrunt;
+use super::{recognition, terragrunt};
+use crate::advice::quote_path;
 use crate::cluster::aws;
 use crate::cluster::spec_file::{is_stdin, read_stdin};
+use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::runner::rolling::journal_file::now_rfc3339;
 use crate::session::Session;
@@ -29,6 +31,7 @@ pub(super) struct AllGroupsScope {
     /// Describes the empty values in the policy.
     pub(super) warnings: Vec<String>,
     pub(super) only_changes: bool,
+    suggests_clusters: bool,
     source_dir: Option<PathBuf>,
     undecided_blocks: UndecidedBlocks,
     region: Option<String>,
@@ -78,6 +81,7 @@ impl AllGroupsScope {
             policy: GroupPolicy::default(),
             warnings: Vec::new(),
             only_changes: verify.changes,
+            suggests_clusters: verify.suggests_clusters && !verify.watch,
             source_dir: verify.source_dir.clone(),
             // Some Terraform blocks have no instances and a `count` that cannot be evaluated. They normally count as
             // turned off, but `--strict` assumes that a targeted plan may have left them out.
@@ -115,7 +119,7 @@ impl AllGroupsScope {
         let mut observation = match from {
             Input::TerraformPlan(path) => self.read_terraform(session, path, &SnapshotSource::TerraformPlan).await?,
             Input::TerraformState(path) => self.read_terraform(session, path, &SnapshotSource::TerraformState).await?,
-            Input::DescribedGroups(path) => read_listing(path)?,
+            Input::DescribedGroups(path) => self.read_listing(session, path)?,
             // Only `Live` gets here. The other inputs were refused with the options.
             Input::Live | Input::Snapshot(_) | Input::Local | Input::Specification => self.read_live(session).await?,
         };
@@ -151,6 +155,12 @@ impl AllGroupsScope {
             notes.insert(0, format!("read {} from {}", pluralize(units.len(), noun), input::name(path)));
         }
 
+        // The checks of a cluster cannot read a file with several documents.
+        let source = if *expected == SnapshotSource::TerraformPlan { "terraform-plan" } else { "terraform-state" };
+        for unit in units.iter().filter(|_| units.len() == 1 || path.is_dir()) {
+            self.suggest_clusters(session, &unit.text, &format!("{source} {}", quote_path(&unit.path)));
+        }
+
         let (mut merged, any_unit_has_source) = self.merge_units(units, expected)?;
         // Terragrunt's generated files are in no repository, so findings point to the file of their unit or stack.
         merged.inventory.locations.values_mut().for_each(terragrunt::leave_generated_files);
@@ -169,6 +179,31 @@ impl AllGroupsScope {
             calls: 0,
             notes,
         })
+    }
+
+    fn read_listing(&self, session: &Session, path: &Path) -> Result<GroupsObservation, CommandError> {
+        const HINT: &str = "to create it: aws ec2 describe-security-groups --output json (without --query)";
+        let text = input::read_text(path, HINT)?;
+        let inventory =
+            read_described_groups(&text).map_err(|error| input::unusable(path).because(&error).hint(HINT))?;
+        self.suggest_clusters(session, &text, "live");
+        Ok(GroupsObservation { inventory, scope: String::new(), taken: String::new(), calls: 0, notes: Vec::new() })
+    }
+
+    /// Prints the command that checks each kvstore cluster in `text` against its specification.
+    fn suggest_clusters(&self, session: &Session, text: &str, source: &str) {
+        if !self.suggests_clusters {
+            return;
+        }
+        let known = Contexts::load(&session.settings.state_dir).unwrap_or_default().contexts;
+        let NetworkSpec { project, environment, .. } = NetworkSpec::default();
+        for name in recognition::tagged_clusters(text) {
+            let has_specification = known.contains_key(&name) || name == format!("{project}-{environment}");
+            let cluster = if has_specification { &name } else { "-f cluster.yaml" };
+            session.ui.note(format!(
+                "found the cluster {name}; to check it against its specification: kvctl verify sg-rules {cluster} --from {source}"
+            ));
+        }
     }
 
     /// Notes unparsable source files, missing ones that would resolve more rules, and an input without any groups.
@@ -227,11 +262,4 @@ fn unusable_source_dir_error(dir: &Path, path: &Path, unparsed: &[String]) -> Co
     }
     CommandError::usage(format!("the .tf files in {} define no resource of {}", dir.display(), input::name(path)))
         .hint("give --source-dir the directory in which Terraform ran")
-}
-
-fn read_listing(path: &Path) -> Result<GroupsObservation, CommandError> {
-    const HINT: &str = "to create it: aws ec2 describe-security-groups --output json (without --query)";
-    let inventory = read_described_groups(&input::read_text(path, HINT)?)
-        .map_err(|error| input::unusable(path).because(&error).hint(HINT))?;
-    Ok(GroupsObservation { inventory, scope: String::new(), taken: String::new(), calls: 0, notes: Vec::new() })
 }

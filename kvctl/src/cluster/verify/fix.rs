@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use infra::plan::{Blocker, NewPublicAccess, Plan, PlanStep, Risk, StepAction};
-use infra::resource::DesiredResource;
+use infra::resource::{DesiredResource, Spec};
 use infra::verify::fix::{RepairPlan, open_paths, plan_repair};
 use infra::verify::render::VerifyDocument;
 use infra::verify::snapshot::Snapshot;
@@ -146,7 +146,7 @@ async fn revert(command: AwsCommand<'_>, path: &Path, undo: UndoLog) -> Result<E
         return Ok(Exit::Ok);
     }
 
-    session.ui.note(plan.listing());
+    session.ui.note(listing(&plan, &snapshot));
     target.confirm_change(session)?;
     repairer.apply(&plan).await?;
     session.ui.line(format!("reverted {}", pluralize(plan.steps.len(), "step")))?;
@@ -167,7 +167,7 @@ fn show(session: &Session, evaluation: &FixEvaluation) {
         session.ui.note(format!(
             "{} would fix it, in this order:\n{}",
             pluralize(plan.steps.len(), "step"),
-            plan.listing()
+            listing(plan, &evaluation.snapshot)
         ));
     }
     for opening in &evaluation.openings {
@@ -176,6 +176,19 @@ fn show(session: &Session, evaluation: &FixEvaluation) {
     for left in &evaluation.repair.left {
         session.ui.note(format!("left  {}  {}", left.id, left.why));
     }
+}
+
+/// Lists the steps. A rule to delete is named by what it allows, because nobody can confirm an id.
+fn listing(plan: &Plan, snapshot: &Snapshot) -> String {
+    let mut plan = plan.clone();
+    for step in &mut plan.steps {
+        if let StepAction::Delete { found } = &step.action
+            && let Spec::SecurityGroupRule(rule) = &found.spec
+        {
+            step.name = snapshot.observed.describe_rule(rule).replace(char::is_control, " ");
+        }
+    }
+    plan.listing()
 }
 
 /// Fails if another engine manages the cluster, or a foreign resource has one of its names.
@@ -335,7 +348,7 @@ fn denied_steps_error(
     undo_file: &Path,
 ) -> CommandError {
     let reasons: Vec<&str> = denied.values().map(CommandError::message).collect();
-    let left = latest.repair.plan.listing();
+    let left = listing(&latest.repair.plan, &latest.snapshot);
     CommandError::new(Exit::Credentials, format!("{}\nthese steps are left:\n{}", reasons.join("\n"), left.trim_end()))
         .hint("the other steps are complete; allow the denied actions, then continue: kvctl verify --fix")
         .hint(format!("to undo: kvctl verify --undo {}", undo_file.display()))

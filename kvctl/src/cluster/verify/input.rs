@@ -17,8 +17,8 @@ use crate::session::Session;
 
 const MAX_BYTES_U64: u64 = MAX_BYTES as u64;
 /// A binary plan is a zip archive.
-const ZIP_SIGNATURE: &[u8] = b"PK\x03\x04";
-const TERRAFORM_HINT: &str =
+pub(super) const ZIP_SIGNATURE: &[u8] = b"PK\x03\x04";
+pub(super) const TERRAFORM_HINT: &str =
     "to create it: terraform plan -out PLANFILE, then terraform show -json PLANFILE (omit PLANFILE for the state)";
 
 /// The name of an input in messages.
@@ -110,19 +110,23 @@ async fn read_plan_dir(
     notes: &mut Vec<String>,
 ) -> Result<Vec<UnitInput>, CommandError> {
     let mut units = Vec::new();
-    for plan in terragrunt::plans(path, notes) {
+    for plan in find_plans(path, notes)? {
         let unit = plan.parent().and_then(|dir| dir.strip_prefix(path).ok()).unwrap_or(Path::new(""));
         let dirs = with_working_dirs(&root.join(unit));
         let text = read_terraform(session, &plan, &dirs).await?;
         units.push(UnitInput { name: unit.display().to_string(), path: plan.clone(), text, dirs });
     }
+    Ok(units)
+}
 
-    if units.is_empty() {
+pub(super) fn find_plans(path: &Path, notes: &mut Vec<String>) -> Result<Vec<PathBuf>, CommandError> {
+    let plans = terragrunt::plans(path, notes);
+    if plans.is_empty() {
         return Err(CommandError::usage(format!("{} is a directory without plans", path.display()))
             .hint("to fill it: terragrunt run --all --json-out-dir DIR -- plan")
             .hint(TERRAFORM_HINT));
     }
-    Ok(units)
+    Ok(plans)
 }
 
 /// Splits JSON documents that follow each other. Returns none if any part of the text is not JSON.
@@ -140,7 +144,7 @@ fn split_documents(text: &str) -> Vec<&str> {
     documents
 }
 
-fn read_bytes(path: &Path) -> Result<Vec<u8>, CommandError> {
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, CommandError> {
     let mut bytes = Vec::new();
     // Reading one byte beyond the limit reveals an input that is too long.
     let read = match is_stdin(path) {
@@ -159,7 +163,7 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, CommandError> {
     }
 }
 
-fn decode(path: &Path, bytes: &[u8]) -> Result<String, CommandError> {
+pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<String, CommandError> {
     text_file::normalize(bytes).and_then(text_file::decode_utf8).map_err(|error| unusable(path).because(&error))
 }
 

@@ -3,7 +3,8 @@
 //! `source` loads the cluster and observes it, with `machine` for a local one and `all_groups` for none. `desired`
 //! lists the expected resources, `acceptance` applies thresholds and waivers, and `output` prints the report. `watch`
 //! repeats this. `input` reads plans and states, and `source_dir` their `.tf` files, which `terragrunt` finds in
-//! its layout. `network_view` shows the matrix and the diagram. Only `fix` changes anything.
+//! its layout. `recognition` finds the kind of a file. `network_view` shows the matrix and the diagram, and `passed`
+//! the rules behind a PASS. Only `fix` changes anything.
 
 mod acceptance;
 mod all_groups;
@@ -16,6 +17,8 @@ mod machine;
 mod network_view;
 mod options;
 mod output;
+mod passed;
+mod recognition;
 mod source;
 mod source_dir;
 mod terragrunt;
@@ -23,6 +26,7 @@ mod watch;
 
 pub(crate) use options::{FailureThreshold, Input, VerifyOptions};
 pub(crate) use output::print_failure_event;
+pub(crate) use recognition::FileKind;
 
 use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
@@ -83,11 +87,12 @@ async fn verify_once(
     let acceptance::EvaluatedReport { mut document, notes } = rules.evaluate(subject, &observation)?;
     acceptance::write_baseline(session, verify, &document)?;
 
+    subject.advise_all_groups(&mut document);
     document.redact(&observation.sensitive);
     notes.iter().for_each(|note| session.ui.note(infra::verify::render::redact_text(note, &observation.sensitive)));
     match subject.observed_network(&observation) {
         Some(network) => network_view::print_report(session, verify, network, &mut document)?,
-        None => output::print_report(session, &document)?,
+        None => output::print_with_passed(session, &document, &passed::list(verify.topic, None, &document))?,
     }
     Ok(acceptance::findings_exit_code(&document, verify.fail_on))
 }

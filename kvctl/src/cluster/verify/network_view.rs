@@ -13,7 +13,7 @@ use infra::verify::snapshot::Snapshot;
 use serde_json::json;
 
 use super::options::{Input, VerifyOptions};
-use super::{desired, output};
+use super::{desired, output, passed};
 use crate::cluster::aws_target;
 use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
@@ -110,20 +110,30 @@ pub(super) fn print_report(
     write_diagram(session, verify, network, Some(document))?;
 
     document.reachability = requested_matrix(verify, network);
-    let Some(matrix) = document.reachability.as_ref().and_then(|matrix| matrix_text(session, matrix)) else {
-        return output::print_report(session, document);
+    let Some(matrix) = &document.reachability else {
+        return output::print_with_passed(session, document, &passed::list(verify.topic, Some(network), document));
     };
 
     // The report begins with the verdict. It comes last on a terminal, so that the matrix does not scroll it away, and
     // first otherwise, because scripts read the first line.
     let is_terminal = session.settings.width.is_some();
     if is_terminal && session.settings.form == OutputFormat::Table {
-        session.ui.line(format!("{matrix}\n"))?;
-        output::print_report(session, document)
-    } else {
-        output::print_report(session, document)?;
-        session.ui.line(format!("\n{matrix}"))
+        return print_screen(session, matrix, document);
     }
+    output::print_report(session, document)?;
+    matrix_text(session, matrix).map_or(Ok(()), |text| session.ui.line(format!("\n{text}")))
+}
+
+/// Shares one screen between the matrix and the report. After a pass, the matrix is the answer and is never cut.
+fn print_screen(session: &Session, matrix: &TrafficMatrix, document: &VerifyDocument) -> Result<(), CommandError> {
+    let rows = output::available_rows(session).saturating_sub(1);
+    let shortest_report = output::count_rows(session, &output::render_in_rows(session, document, 0));
+    let matrix_rows = if document.exit_code == 0 { usize::MAX } else { rows.saturating_sub(shortest_report) };
+    let table = matrix.render_in_rows(&output::highlight_painter(session), matrix_rows);
+
+    session.ui.line(format!("{table}\n"))?;
+    let report = output::render_in_rows(session, document, rows.saturating_sub(table.lines().count()));
+    output::print_text(session, document, &report)
 }
 
 fn requested_matrix(verify: &VerifyOptions, network: ObservedNetwork<'_>) -> Option<TrafficMatrix> {

@@ -48,6 +48,8 @@ pub(crate) struct VerifyOptions {
     pub(crate) source_dir: Option<PathBuf>,
     /// Count what a plan does not show as unknown: groups of other stacks, and blocks that -target may have left out.
     pub(crate) strict: bool,
+    /// Print the command for each kvstore cluster among all groups.
+    pub(crate) suggests_clusters: bool,
     /// The AWS region whose security groups are checked.
     pub(crate) region: Option<String>,
 }

@@ -64,16 +64,66 @@ pub(super) fn highlight_painter(session: &Session) -> impl Fn(ReportHighlight, &
     }
 }
 
+/// Returns the rows that a report may take.
+pub(super) fn available_rows(session: &Session) -> usize {
+    let screen = Stream::Stdout.screen().filter(|_| session.ui.is_short(Stream::Stdout));
+    screen.map_or(usize::MAX, |screen| usize::from(screen.rows).saturating_sub(RESERVED_ROWS))
+}
+
+/// Suggested kvctl commands are printed with this invocation's options added, so they are measured that way too.
+pub(super) fn count_rows(session: &Session, text: &str) -> usize {
+    Stream::Stdout.screen().map_or(0, |screen| screen.count_rows(&session.ui.caller.complete(text)))
+}
+
 /// Renders the report as text: all of it, or on a terminal what fits one screen.
 pub(super) fn render_text(session: &Session, document: &VerifyDocument) -> String {
-    let paint = highlight_painter(session);
-    let Some(screen) = Stream::Stdout.screen() else { return render::render_table(document, &paint) };
+    render_in_rows(session, document, available_rows(session))
+}
 
-    let may_summarize = session.ui.is_short(Stream::Stdout);
-    let rows = if may_summarize { usize::from(screen.rows).saturating_sub(RESERVED_ROWS) } else { usize::MAX };
-    // Suggested kvctl commands are printed with this invocation's options added, so they are measured that way too.
-    let count_rows = |text: &str| screen.count_rows(&session.ui.caller.complete(text));
-    render::render_screen(document, &paint, &ReportRoom { rows, count_rows: &count_rows })
+pub(super) fn render_in_rows(session: &Session, document: &VerifyDocument, rows: usize) -> String {
+    let paint = highlight_painter(session);
+    if Stream::Stdout.screen().is_none() {
+        return render::render_table(document, &paint);
+    }
+    render::render_screen(document, &paint, &ReportRoom { rows, count_rows: &|text| count_rows(session, text) })
+}
+
+/// Prints the report, and on a terminal as many lines about what `passed` as fit below it.
+///
+/// # Errors
+/// See [`print_report`].
+pub(super) fn print_with_passed(
+    session: &Session,
+    document: &VerifyDocument,
+    passed: &[String],
+) -> Result<(), CommandError> {
+    if session.settings.form != OutputFormat::Table || session.settings.quiet || Stream::Stdout.screen().is_none() {
+        return print_report(session, document);
+    }
+
+    let mut text = render_text(session, document);
+    for (index, line) in passed.iter().enumerate() {
+        let longer = format!("{text}\n {} {line}", session.ui.paint(Tone::Good, "✔"));
+        if count_rows(session, &longer) >= available_rows(session) {
+            text.push_str(&format!("\n{} more passed; to list all, add --verbose", passed.len() - index));
+            break;
+        }
+        text = longer;
+    }
+    print_text(session, document, &text)
+}
+
+/// Prints a report that is already rendered as `text`, and the hint below it.
+///
+/// # Errors
+/// See [`print_report`].
+pub(super) fn print_text(session: &Session, document: &VerifyDocument, text: &str) -> Result<(), CommandError> {
+    session.ui.advise(text)?;
+    if let Some(first) = first_shown(document) {
+        let code = document.exit_code;
+        session.ui.note(format!("exit {code}        for details: kvctl explain {}", first.id));
+    }
+    Ok(())
 }
 
 fn first_shown(document: &VerifyDocument) -> Option<&Finding> {
@@ -89,14 +139,7 @@ fn first_shown(document: &VerifyDocument) -> Option<&Finding> {
 /// Standard output is closed or cannot be written.
 pub(super) fn print_report(session: &Session, document: &VerifyDocument) -> Result<(), CommandError> {
     match session.settings.form {
-        OutputFormat::Table => {
-            session.ui.advise(render_text(session, document))?;
-            if let Some(first) = first_shown(document) {
-                let code = document.exit_code;
-                session.ui.note(format!("exit {code}        for details: kvctl explain {}", first.id));
-            }
-            Ok(())
-        }
+        OutputFormat::Table => print_text(session, document, &render_text(session, document)),
         OutputFormat::Json => session.ui.json(document),
         OutputFormat::Jsonl => {
             for finding in &document.findings {

@@ -10,10 +10,10 @@ use infra::resource::DesiredResource;
 use infra::topology::Topology;
 use infra::verify::check::Topic;
 use infra::verify::exposure::{self, inventory::Inventory};
-use infra::verify::finding::{GroupChange, VerifyReport};
+use infra::verify::finding::{FindingStatus, GroupChange, VerifyReport};
 use infra::verify::local;
 use infra::verify::matrix::ObservedNetwork;
-use infra::verify::render::ReportSource;
+use infra::verify::render::{ReportSource, VerifyDocument};
 use infra::verify::snapshot::{AccountVisibility, Snapshot, SnapshotSource};
 use infra::verify::terraform::{self, TerraformReading};
 
@@ -22,6 +22,7 @@ use super::files::write;
 use super::input::{self, check_source, terraform_read_error};
 use super::options::{Input, VerifyOptions};
 use super::{desired, machine};
+use crate::advice::quote_path;
 use crate::cluster::local::load_existing;
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::{aws, aws_target};
@@ -302,6 +303,22 @@ impl VerifySubject {
         let ObservedData::Snapshot { snapshot, desired } = &observation.data else { return None };
         let VerifyTarget::Network(target) = &self.cluster else { return None };
         Some(ObservedNetwork { network: &target.network, desired, snapshot, sensitive: &observation.sensitive })
+    }
+
+    /// Replaces the advice to create the cluster if a plan or state lacks it, since the file is probably about others.
+    pub(super) fn advise_all_groups(&self, document: &mut VerifyDocument) {
+        const CLUSTER_EXISTS: &str = "KV-CLUSTER-003";
+        let (Input::TerraformPlan(path) | Input::TerraformState(path)) = &self.from else { return };
+
+        for finding in document.findings.iter_mut().filter(|finding| finding.id == CLUSTER_EXISTS) {
+            let advice =
+                "for another cluster, pass its cluster.yaml with -f; to check all security groups of this input";
+            if finding.status == FindingStatus::Fail && path.is_file() {
+                finding.fix = format!("{advice}: kvctl verify sg-rules {} --all-groups", quote_path(path));
+            } else if finding.status == FindingStatus::Fail {
+                finding.fix = format!("{advice}, use sg-rules with --all-groups");
+            }
+        }
     }
 
     /// Lists what a plan opens and closes, if that was requested.

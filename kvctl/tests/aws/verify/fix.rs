@@ -133,8 +133,13 @@ fn fix_closes_ssh_although_tagging_a_restored_rule_is_denied() {
     bed.enforce_policy_parts(REPAIR_POLICY_PARTS, "");
     let restored: Ec2Call = admit!("@sg-nodes", "tcp", "8080", V4, "10.0.0.0/16");
     inject_defect(&bed, &bed.inventory(), &[("RevokeSecurityGroupIngress", restored.1), restored, DEFECTS[0].calls[0]]);
+    // The cluster's name wins over a file of that name.
+    std::fs::write(bed.file("kvstore-dev"), r#"{"SecurityGroups": []}"#).expect("written");
+    assert!(bed.kvctl("verify sg-rules kvstore-dev").exits(10).stdout.contains("KV-SG-003"));
+
     let run = bed.kvctl_with(FIX, vec![super::deny_rule("CreateTags", "UnauthorizedOperation")], 0);
     assert!(run.exits(15).stderr.contains("ec2:CreateTags"), "{run}");
+    assert!(run.stderr.contains("kvstore-dev-sg-nodes allows tcp/22 from 0.0.0.0/0"), "{run}");
     assert!(!bed.client().ec2("DescribeSecurityGroupRules", &[]).body.contains("<fromPort>22<"), "{run}");
     let run = bed.kvctl_with(FIX, Vec::new(), 0);
     bed.inventory().assert_lines(&reference_lines(), run.exits(0));
