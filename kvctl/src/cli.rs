@@ -1,10 +1,11 @@
 //! The command-line grammar. Each command is implemented in its file under `commands`.
 //!
 //! Options that every command takes are global, and have their own heading in the help. `help` groups the
-//! commands by task, and `guesses` answers a command that does not exist.
+//! commands by task, and `guesses` answers a command that does not exist. `put_value` tells a value from a flag.
 
 mod guesses;
 mod help;
+mod put_value;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -179,7 +180,10 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     {
         return Ok(Cli { global, command: Command::Lock(lock) });
     }
-    let mut cli = Cli::try_parse_from(arguments).map_err(|error| improve_error(error, arguments))?;
+    let mut cli = match Cli::try_parse_from(arguments) {
+        Ok(cli) => cli,
+        Err(error) => put_value::parse_with_flag_as_value(arguments).ok_or_else(|| improve_error(error, arguments))?,
+    };
     if let Command::Kv(kv::Command::Put(put)) = &mut cli.command {
         // A value is escaped if it follows `--`. clap does not record that, so the raw arguments are searched.
         let mut escaped = arguments.iter().skip_while(|argument| *argument != "--");

@@ -139,7 +139,7 @@ fn warn_of_mistyped_option(session: &Session, put: &PutArgs) {
 
     let option = value.split(['=', ' ', '\n']).next().unwrap_or_default().escape_debug();
     let usage = "use --file FILE to read a file, - to read standard input, or -- before such a value";
-    session.ui.warn(format!("warning: {option} is not an option, so it is taken as the value; {usage}"));
+    session.ui.warn(format!("warning: {option} is taken as the value, not as an option; {usage}"));
 }
 
 /// Whether a text starts with one or two hyphens and a letter. Negative numbers and PEM do not.
