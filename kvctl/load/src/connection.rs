@@ -3,12 +3,14 @@
 //! There is no pooling, and no redirects or retries: failures go to the caller. The future that awaits a response also
 //! polls the connection, so no task is spawned.
 
+use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::join_all;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -33,6 +35,8 @@ const MAX_RESPONSE_BYTES: usize = 2 * 1024 * 1024;
 #[derive(Clone)]
 pub struct LoadTarget {
     address: SocketAddr,
+    /// All addresses of the endpoint's host name.
+    addresses: Arc<[SocketAddr]>,
     /// The name that the server's certificate must match.
     name: ServerName<'static>,
     host: HeaderValue,
@@ -105,12 +109,38 @@ impl LoadTarget {
             let uri: http::uri::Authority = authority.parse().map_err(|_| unusable())?;
             let host_name = uri.host().trim_start_matches('[').trim_end_matches(']');
             let looked_up = (host_name, uri.port_u16().unwrap_or(HTTPS_PORT)).to_socket_addrs();
-            let address = looked_up.ok().and_then(|mut found| found.next()).ok_or_else(unusable)?;
+            let addresses: Arc<[SocketAddr]> = looked_up.map_err(|_| unusable())?.collect();
+            let address = *addresses.first().ok_or_else(unusable)?;
             let name = ServerName::try_from(host_name.to_owned()).map_err(|_| unusable())?;
             let host = HeaderValue::from_str(authority).map_err(|_| unusable())?;
-            Ok(Self { address, name, host, authorization: authorization.clone(), tls: tls.clone(), timeout: TIMEOUT })
+            Ok(Self {
+                address,
+                addresses,
+                name,
+                host,
+                authorization: authorization.clone(),
+                tls: tls.clone(),
+                timeout: TIMEOUT,
+            })
         };
         endpoints.iter().map(target).collect()
+    }
+
+    /// Returns a target for each address of the host name that completes a TLS handshake.
+    #[doc(hidden)]
+    pub async fn responding_addresses(&self) -> Vec<Self> {
+        let distinct: BTreeSet<SocketAddr> = self.addresses.iter().copied().collect();
+        let probes = distinct.into_iter().map(|address| async move {
+            let target = Self { address, ..self.clone() };
+            Connection::open(&target).await.is_ok().then_some(target)
+        });
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
     }
 
     /// Opens a TLS connection, offering this application protocol.

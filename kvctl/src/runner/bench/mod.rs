@@ -6,11 +6,12 @@ pub(crate) mod watchers;
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kvnode_runtime::clock;
 use load::{LoadPlan, OperationMix};
 use rand::{SeedableRng, TryRng};
 
-use crate::bench::connection::{Connection, LoadTarget};
+use crate::bench::connection::LoadTarget;
 use crate::bench::keys::{Distribution, KeyChooser};
 use crate::bench::report::BenchRun;
 use crate::bench::usage::{UsageSnapshot, own_cpu_time};
@@ -88,7 +89,7 @@ pub(crate) async fn run(
     let (ca_pem, token) = read_secrets(&context)?;
     let endpoints: Vec<String> = context.endpoints.iter().map(|endpoint| routes::resolve(endpoint)).collect();
     let targets = LoadTarget::all(&endpoints, &ca_pem, &token)?;
-    check_reachable(&targets, &context).await?;
+    let BenchTargets { targets, names } = spread_over_addresses(targets, &context).await?;
     let processes = find_processes(session, &context);
     if let Some(watchers) = bench.watchers {
         return watchers::run(session, bench, &processes, usize::from(watchers)).await.map(BenchOutcome::Watchers);
@@ -105,7 +106,7 @@ pub(crate) async fn run(
     for connections in &bench.connections {
         plan.connections = *connections;
         let task = session.ui.progress().task(format!("{}, {}", pluralize(connections, "connection"), bench.mix));
-        let run = measure_run(&targets, &plan, &context.endpoints, &processes).await;
+        let run = measure_run(&targets, &plan, &names, &processes).await;
         task.done(&format!("{:.0} operations per second", run.operations_per_second));
         if session.settings.output == OutputMode::Jsonl {
             session.ui.json_line(&run)?;
@@ -195,13 +196,34 @@ fn build_load_plan(bench: &BenchOptions, seed: u64) -> LoadPlan {
     }
 }
 
-/// Fails early if no node accepts a connection.
-async fn check_reachable(targets: &[LoadTarget], context: &ClusterContext) -> Result<(), CommandError> {
-    for target in targets {
-        if Connection::open(target).await.is_ok() {
-            return Ok(());
-        }
+/// The addresses that get load, and their names in the report.
+#[derive(Default)]
+struct BenchTargets {
+    targets: Vec<LoadTarget>,
+    names: Vec<String>,
+}
+
+/// Replaces the target of each endpoint with those of its addresses that respond. Fails if no node does.
+async fn spread_over_addresses(
+    targets: Vec<LoadTarget>,
+    context: &ClusterContext,
+) -> Result<BenchTargets, CommandError> {
+    let responding = join_all(targets.iter().map(LoadTarget::responding_addresses)).await;
+    if responding.iter().all(Vec::is_empty) {
+        return Err(CommandError::failed(format!("no node of cluster {} can be reached", context.cluster))
+            .hint("see: kvctl cluster status"));
     }
-    Err(CommandError::failed(format!("no node of cluster {} can be reached", context.cluster))
-        .hint("see: kvctl cluster status"))
+
+    let mut spread = BenchTargets::default();
+    for ((endpoint, target), mut addresses) in context.endpoints.iter().zip(targets).zip(responding) {
+        // An endpoint that is down stays, so that its failures are reported.
+        if addresses.is_empty() {
+            addresses.push(target);
+        }
+        // Programs look up results by endpoint, so the first address has that name.
+        spread.names.push(endpoint.clone());
+        spread.names.extend(addresses[1..].iter().map(|target| format!("{endpoint} ({})", target.address().ip())));
+        spread.targets.extend(addresses);
+    }
+    Ok(spread)
 }

@@ -170,6 +170,40 @@ fn one_endpoint_reaches_every_node() {
 }
 
 #[test]
+fn bench_spreads_over_the_addresses_of_a_name_that_respond() {
+    let cluster = Deployment::new();
+    let with_own_hosts_file = |program: &str| {
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--mount", "sh", "-c", "mount --bind hosts /etc/hosts && exec \"$@\""]);
+        command.args(["sh", program]).current_dir(cluster.home.path()).env("RESOLV_MULTI", "on");
+        command
+    };
+    // Nothing listens at the first address.
+    let hosts = [0, 1, 2, 3].map(|zone| format!("127.0.{zone}.1 localhost\n")).concat();
+    fs::write(cluster.home.path().join("hosts"), hosts).expect("written");
+    if !with_own_hosts_file("true").output().is_ok_and(|output| output.status.success()) {
+        return testkit::skip("a private /etc/hosts needs user and mount namespaces");
+    }
+
+    let _nodes = [0, 1, 2].map(|node| cluster.start_member(node));
+    let credentials = "--ca-file ca/ca.pem --token-file ca/admin.token --state-dir state";
+    for node in 0..3 {
+        let put = format!("--endpoint {} {credentials} kv put a b", cluster.forward(&[node]));
+        eventually("the node serves", || cluster.home.run(&put).exit == 0);
+    }
+
+    let endpoint = format!("https://localhost:{}", cluster.ports[0]);
+    let line = format!("--endpoint {endpoint} {credentials} bench -c 3 --keys 6 --duration 300ms --warmup 0s -o jsonl");
+    let mut bench = with_own_hosts_file(env!("CARGO_BIN_EXE_kvctl"));
+    let output = bench.args(line.split(' ')).env_remove("KVCTL_CONTEXT").output().expect("kvctl runs");
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && !report.contains("refused"), "{output:?}");
+    for address in ["", " (127.0.2.1)", " (127.0.3.1)"] {
+        assert!(report.contains(&format!("\"{endpoint}{address}\":")), "{report}");
+    }
+}
+
+#[test]
 fn unreachable_seeds_are_logged() {
     let cluster = Deployment::new();
     let _b1 = cluster.start_member(1);
