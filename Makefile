@@ -1,6 +1,8 @@
 # `make help` lists the targets.
 CARGO ?= cargo
 KVCTL := target/release/kvctl
+# Names the local cluster, because the current context or a variable may select another one.
+LOCAL := local --provider local
 # Records that kvctl was built with its AWS commands, so that a later `make up` keeps them.
 WITH_AWS := target/release/with-aws
 # Runs a test script, stops any process that it left behind, and prints how many tests passed, failed or were skipped.
@@ -10,13 +12,13 @@ SUMMARY := bash .ci/summary.sh
 .PHONY: bench bench-backup bench-clients bench-limits bench-peers bench-scale bench-verify
 
 up: build ## build, and start a three-zone cluster on this machine
-	$(KVCTL) cluster up
+	$(KVCTL) cluster up $(LOCAL)
 
 down: ## stop the local cluster, and keep its data
-	$(KVCTL) cluster down
+	$(KVCTL) cluster down $(LOCAL)
 
 status: ## show the local cluster's health
-	$(KVCTL) cluster status
+	$(KVCTL) cluster status $(LOCAL)
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1|/p' $(firstword $(MAKEFILE_LIST)) | awk -F '|' '{ printf "%-15s%s\n", $$1, $$2 }'

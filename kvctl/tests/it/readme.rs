@@ -25,9 +25,11 @@ fn code_blocks() -> Vec<String> {
     readme.split("```").skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-/// Returns the steps of all blocks but the first, whose commands need AWS. The test of the tour runs those.
+/// Returns the steps of all blocks but the last, whose commands need AWS. The test of the tour runs those.
 fn first_screen_steps() -> Vec<Step> {
-    code_blocks().iter().skip(1).flat_map(|block| transcript::parse(block)).collect()
+    let mut blocks = code_blocks();
+    blocks.pop();
+    blocks.iter().flat_map(|block| transcript::parse(block)).collect()
 }
 
 fn command_for_test(printed: &str) -> String {
@@ -91,11 +93,22 @@ fn first_screen_runs_with_a_release_build() {
 
 #[test]
 fn first_screen_shows_the_main_commands() {
-    assert_eq!(code_blocks()[0].trim(), "kvctl cluster up --provider aws\nkvctl verify");
+    let in_aws = code_blocks().pop().expect("a block");
+    assert!(in_aws.trim().starts_with("make aws") && in_aws.contains("kvctl cluster up --provider aws"), "{in_aws}");
     let steps = first_screen_steps();
     let kvctl = ["cluster down", "verify sg-rules", "rolling-restart"].map(|name| format!("kvctl {name}"));
     for command in kvctl.iter().map(String::as_str).chain(["make up", "make test", "kvnode "]) {
         assert!(steps.iter().any(|step| step.command.starts_with(command)), "{command} is missing");
+    }
+}
+
+#[test]
+fn make_targets_name_the_local_cluster() {
+    for target in ["up", "down", "status"] {
+        let mut make = Command::new("make");
+        make.args(["--dry-run", target]).current_dir(repository_root()).env_remove("MAKEFLAGS");
+        let recipe = String::from_utf8(make.output().expect("make runs").stdout).expect("text");
+        assert!(recipe.contains(&format!("kvctl cluster {target} local --provider local\n")), "{recipe}");
     }
 }
 
