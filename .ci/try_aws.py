@@ -119,7 +119,7 @@ def run_shell(programs: Path, directory: Path, has_nodes: bool) -> None:
     print(BANNER.format(nodes=REAL_NODES if has_nodes else NO_NODES), flush=True)
     # The user's own start-up files could export credentials, or put another kvctl first.
     start_up = directory / "bashrc"
-    start_up.write_text(try_aws_tour.start_up_file((REPOSITORY / "docs/aws/try.md").read_text()))
+    start_up.write_text(try_aws_tour.start_up_file((REPOSITORY / "docs/aws/try.md").read_text(), has_nodes))
     subprocess.run(["bash", "--noprofile", "--rcfile", str(start_up)], cwd=home, env=environment, check=False)
 
 

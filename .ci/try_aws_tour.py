@@ -1,7 +1,7 @@
 """Makes the start-up file of the shell of `make try-aws`, which prints the next step of the tour before its prompt.
 
 The steps are the commands of docs/aws/try.md. A step is done when the user has run it with the exit code that the page
-shows. Other commands leave the tour where it is.
+shows. The user may skip one step. Other commands leave the tour where it is.
 """
 
 import shlex
@@ -31,7 +31,7 @@ tour_advance() {
 
     # Drop the entry's number, a comment and repeated spaces.
     read -r -a words <<<"${entry%% #*}"
-    for ((step = tour_at; step < ${#tour_commands[@]}; step++)); do
+    for ((step = tour_at; step <= tour_at + 1 && step < ${#tour_commands[@]}; step++)); do
         if [[ ${words[*]:1} == "${tour_commands[step]}" ]] && ((code == tour_codes[step])); then
             tour_at=$((step + 1))
             tour_show
@@ -66,8 +66,8 @@ def read_steps(page: str) -> list[Step]:
     return steps
 
 
-def start_up_file(page: str) -> str:
-    steps = read_steps(page)
+def start_up_file(page: str, has_nodes: bool) -> str:
+    steps = [step for step in read_steps(page) if has_nodes or "rolling-restart" not in step.command]
     arrays = {
         "tour_commands": [step.command for step in steps],
         "tour_codes": [step.exit_code for step in steps],

@@ -117,7 +117,9 @@ fn tour_runs_as_printed_where_user_namespaces_are_forbidden() {
     }
     let home = tempfile::tempdir().expect("a directory");
     testkit::executable::write(&home.path().join("unshare"), "#!/bin/sh\nexit 1\n");
-    let greeting = take_tour(home.path(), &tour_steps(""));
+    let mut steps = tour_steps("");
+    steps.retain(|step| !step.command.contains("rolling-restart"));
+    let greeting = take_tour(home.path(), &steps);
     assert!(greeting.contains("no nodes"), "{greeting}");
 }
 
@@ -140,9 +142,9 @@ fn shell_on_a_terminal_prints_the_next_step() {
     terminal.current_dir(repository_root()).env_remove("MAKEFLAGS").env("SHELL", "/bin/sh").env("TERM", "dumb");
     let mut terminal = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script runs");
 
-    // Another command, the up arrow for the first step, and a later step that fails because nothing exists yet.
+    // Another command, the up arrow for the first step, and later steps, which exit with 10 as nothing exists yet.
     let mut keyboard = terminal.stdin.take().expect("piped");
-    keyboard.write_all(b"true\n\x1b[A\x1b[A\nkvctl verify reachability\nexit\n").expect("typed");
+    keyboard.write_all(b"true\n\x1b[A\x1b[A\nkvctl verify reachability\nkvctl verify sg-rules\nexit\n").expect("typed");
     let screen =
         String::from_utf8_lossy(&terminal.wait_with_output().expect("a child of this test").stdout).into_owned();
 
