@@ -9,7 +9,9 @@ use std::path::Path;
 
 use infra::topology::ClusterName;
 
-use crate::advice::{CompletionKind, FoundCommand, HintCompleter, find_commands, infer_completion_kind};
+use crate::advice::{
+    CompletionKind, FoundCommand, HintCompleter, HintEnvironment, find_commands, infer_completion_kind,
+};
 use crate::cli::grammar;
 use crate::cluster::dispatch::{ClusterArguments, Target};
 use crate::error::CommandError;
@@ -32,7 +34,8 @@ pub fn expected(words: &[String]) -> Option<(CompletionKind, Option<String>)> {
 impl HintCompleter {
     #[must_use]
     pub fn new(state_dir: &Path, options: Vec<(&'static str, String)>, shell: Option<String>) -> Self {
-        Self::with_grammar(grammar, state_dir, options, shell)
+        let environment = HintEnvironment { options, context_variable: shell, ..HintEnvironment::default() };
+        Self::with_grammar(grammar, state_dir, environment)
     }
 }
 

@@ -1,14 +1,19 @@
 //! Contexts: named connection settings, created by `cluster up` or `context add` and stored in the state directory.
 //!
-//! A context holds addresses and the paths of secrets, never the secrets themselves. The file is replaced atomically,
-//! and of two concurrent writers the last wins. A cluster managed from this machine can be selected again after its
-//! context was deleted.
+//! A context holds addresses and the paths of secrets, never the secrets themselves. A cluster managed from this
+//! machine can be selected again after its context was deleted. `update` changes the contexts under a lock, `selection`
+//! chooses the cluster of a command, and `safeguards` checks that choice.
+
+mod safeguards;
+pub(crate) mod selection;
+mod update;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::update::taken_name_error;
 use crate::error::CommandError;
 use crate::state::{self, read_bounded};
 
@@ -20,6 +25,35 @@ const MAX_FILE_BYTES: u64 = 1024 * 1024;
 const DESELECTED_FILE: &str = ".deselected";
 /// The provider of a cluster that this machine knows only through its API.
 pub const REMOTE: &str = "remote";
+
+/// The platform that a cluster runs on.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Provider {
+    /// Processes on this machine.
+    Local,
+    /// Existing machines, reached over ssh.
+    Hosts,
+    /// EC2 instances.
+    Aws,
+}
+
+impl Provider {
+    pub(crate) const ALL: [Self; 3] = [Self::Local, Self::Hosts, Self::Aws];
+
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|provider| provider.name() == name)
+    }
+
+    /// Returns the provider's name on the command line and in contexts.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Hosts => "hosts",
+            Self::Aws => "aws",
+        }
+    }
+}
 
 /// The settings for connecting to a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +71,21 @@ pub struct ClusterContext {
     /// `None` unless the provider is AWS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub aws: Option<AwsLocation>,
+}
+
+#[cfg(test)]
+impl ClusterContext {
+    pub(crate) fn sample(cluster: &str, provider: &str) -> Self {
+        let location = AwsLocation { account: "1".repeat(12), region: "us-east-1".to_owned(), engine: AwsEngine::Sdk };
+        Self {
+            provider: provider.to_owned(),
+            cluster: cluster.to_owned(),
+            endpoints: vec![format!("https://{cluster}.invalid")],
+            ca_file: format!("/{cluster}/ca.pem").into(),
+            token_file: format!("/{cluster}/token").into(),
+            aws: (provider == "aws").then_some(location),
+        }
+    }
 }
 
 /// The account and region a cluster is pinned to: credentials of another account are refused.
@@ -88,10 +137,22 @@ pub struct Contexts {
     #[serde(skip)]
     #[doc(hidden)]
     pub deselected: Option<String>,
+    /// The names of the local clusters and the clusters on hosts that have a state directory.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub directories: Vec<(String, Provider)>,
 }
 
 fn contexts_path(state_dir: &Path) -> PathBuf {
     state_dir.join("contexts.json")
+}
+
+/// Lists the state directories outside AWS. Errors are ignored, because the contexts work without these directories.
+fn list_directories(state_dir: &Path) -> Vec<(String, Provider)> {
+    let local = state::ClusterDir::all(state_dir).unwrap_or_default();
+    let hosts = state::hosts::list_clusters(state_dir).unwrap_or_default();
+    let local = local.iter().map(|dir| (dir.cluster().to_string(), Provider::Local));
+    local.chain(hosts.iter().map(|name| (name.to_string(), Provider::Hosts))).collect()
 }
 
 impl Contexts {
@@ -116,25 +177,26 @@ impl Contexts {
             contexts.deselected = name.map(|name| String::from_utf8_lossy(&name).into_owned());
         }
 
-        contexts.others = contexts.clusters_without_context(state_dir);
+        contexts.directories = list_directories(state_dir);
+        let names = contexts.directories.iter().map(|(name, _)| name.clone());
+        contexts.others = names.filter(|name| !contexts.contexts.contains_key(name)).collect();
         Ok(contexts)
     }
 
-    /// Lists the clusters that have a state directory but no context. Errors in listing them are ignored, because the
-    /// contexts work without these directories.
-    fn clusters_without_context(&self, state_dir: &Path) -> Vec<String> {
-        let local = state::ClusterDir::all(state_dir).unwrap_or_default();
-        let hosts = state::hosts::list_clusters(state_dir).unwrap_or_default();
-        let names = local.iter().map(|dir| dir.cluster().to_string()).chain(hosts.iter().map(ToString::to_string));
-        names.filter(|name| !self.contexts.contains_key(name)).collect()
+    pub(crate) fn has_directory(&self, name: &str, provider: Provider) -> bool {
+        self.directories.iter().any(|(known, owner)| known == name && *owner == provider)
     }
 
-    /// Replaces the file atomically.
+    /// Replaces the file atomically. It overwrites changes that were saved since [`Self::load`].
     ///
     /// # Errors
     /// The file cannot be written. The old one is intact.
     pub fn save(&self, state_dir: &Path) -> Result<(), CommandError> {
-        state::ClusterDir::ensure_dir(state_dir)?;
+        let _lock = update::lock(state_dir)?;
+        self.write(state_dir)
+    }
+
+    fn write(&self, state_dir: &Path) -> Result<(), CommandError> {
         let bytes = serde_json::to_vec_pretty(self).expect("invariant: plain structs serialize");
         let marker = state_dir.join(DESELECTED_FILE);
         let deselected = if self.current.is_none() { self.deselected.as_deref() } else { None };
@@ -163,7 +225,7 @@ impl Contexts {
     }
 
     /// Returns the names of the contexts, and then those of the clusters without a context.
-    fn known_names(&self) -> Vec<&str> {
+    pub(crate) fn known_names(&self) -> Vec<&str> {
         self.contexts.keys().chain(&self.others).map(String::as_str).collect()
     }
 
@@ -218,23 +280,12 @@ pub use self::{AwsEngine as Engine, AwsLocation as AwsPlace, ClusterContext as C
 mod tests {
     use super::*;
 
-    fn context(cluster: &str) -> ClusterContext {
-        ClusterContext {
-            provider: "local".to_owned(),
-            cluster: cluster.to_owned(),
-            endpoints: vec!["https://127.0.1.1:8080".to_owned()],
-            ca_file: "/ca.pem".into(),
-            token_file: "/token".into(),
-            aws: None,
-        }
-    }
-
     #[test]
     fn contexts_round_trip_and_resolve_by_name() {
         let dir = tempfile::tempdir().expect("a folder");
         let state = dir.path().join("state");
         assert_eq!(Contexts::load(&state).expect("nothing there"), Contexts::default());
-        let contexts = ["a", "b"].map(|name| (name.to_owned(), context(name)));
+        let contexts = ["a", "b"].map(|name| (name.to_owned(), ClusterContext::sample(name, "local")));
         let mut saved = Contexts { current: Some("a".to_owned()), contexts: contexts.into(), ..Contexts::default() };
         saved.save(&state).expect("saved");
         let loaded = Contexts::load(&state).expect("loaded");

@@ -13,7 +13,7 @@ use kvclient::WriteError;
 use crate::exit_code::Exit;
 
 /// A failed command.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct CommandError {
     exit: Exit,
     message: String,

@@ -11,6 +11,7 @@ use infra::topology::ClusterName;
 use kvclient::{Client, Trust};
 
 use crate::advice::Grammar;
+use crate::context::selection::{Selection, SelectionInput, TargetSource, select};
 use crate::context::{ClusterContext, Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -110,35 +111,31 @@ impl Session {
     /// # Errors
     /// The connection options are incomplete, or conflict with `named`.
     pub fn api_only(&self, named: Option<&str>) -> Result<Option<(String, ClusterContext)>, CommandError> {
-        self.api_only_among(&Contexts::load(&self.settings.state_dir)?, named)
+        let contexts = Contexts::load(&self.settings.state_dir)?;
+        let selection = self.select(&contexts, named)?;
+        if selection.provider.is_some() {
+            return Ok(None);
+        }
+        self.api_context(&contexts, &selection).map(Some)
     }
 
-    /// Returns the selected context if this machine knows its cluster only by its API, and `None` if it manages the
-    /// cluster or has no such context. `named` is a cluster from the arguments, which overrides the selection.
-    pub(crate) fn api_only_among(
+    /// Returns the cluster that a command would choose with this session's options and at most a cluster's name.
+    pub(crate) fn select(&self, contexts: &Contexts, name: Option<&str>) -> Result<Selection, CommandError> {
+        select(&SelectionInput { name, ..self.settings.selection_input() }, contexts, contexts)
+    }
+
+    /// Returns the name and the context of a selected cluster that is known only by its API.
+    pub(crate) fn api_context(
         &self,
         contexts: &Contexts,
-        named: Option<&str>,
-    ) -> Result<Option<(String, ClusterContext)>, CommandError> {
-        let overrides = &self.settings.reach;
-        let has_endpoint_flag = overrides.typed;
-        if has_endpoint_flag && let Some(name) = named {
-            let message = format!("both --endpoint and {name} select a cluster");
-            return Err(CommandError::usage(message).hint("leave one of them out"));
+        selection: &Selection,
+    ) -> Result<(String, ClusterContext), CommandError> {
+        if selection.source == TargetSource::Endpoint {
+            return self.context();
         }
-        if named.is_none() && !overrides.endpoints.is_empty() {
-            return self.context().map(Some);
-        }
-
-        let chosen = named.or(self.settings.context.as_deref()).or(contexts.current.as_deref());
-        match chosen.and_then(|name| contexts.contexts.get_key_value(name)) {
-            Some((name, context)) if context.provider == REMOTE => {
-                // The commands that hints suggest must refer to this cluster.
-                self.ui.caller.set_cluster(name);
-                Ok(Some((name.clone(), context.clone())))
-            }
-            _ => Ok(None),
-        }
+        let (name, context) = contexts.find(Some(&selection.label))?;
+        self.ui.caller.set_cluster(name);
+        Ok((name.to_owned(), context.clone()))
     }
 
     /// A client of the chosen cluster.

@@ -14,7 +14,8 @@ use clap::Args;
 
 use self::endpoint::ConnectionOverrides;
 use self::output::{Color, OutputFormat, OutputMode};
-use crate::advice::quote_path;
+use crate::advice::{HintEnvironment, quote_path};
+use crate::context::selection::SelectionInput;
 use crate::error::CommandError;
 use crate::units;
 
@@ -74,6 +75,10 @@ pub struct Settings {
     pub context: Option<String>,
     /// `KVCTL_CONTEXT`, which also applies to suggested commands.
     pub shell_context: Option<String>,
+    /// The value of `--context`.
+    pub(crate) context_flag: Option<String>,
+    /// The connection variables. They apply to suggested commands even if `--context` overrides them for this one.
+    pub(crate) shell_reach: endpoint::ConnectionEnv,
     /// Overrides of the context's connection settings.
     pub reach: ConnectionOverrides,
     /// Whether `cluster up` leaves the current context unchanged.
@@ -278,6 +283,8 @@ impl Settings {
             repeated: flags_for_suggested_commands,
             context: global.context.clone().or_else(|| environment.context.clone()),
             shell_context: environment.context.clone(),
+            context_flag: global.context.clone(),
+            shell_reach: environment.reach.clone(),
             reach: overrides,
             keep_context: false,
             lock_timeout: global.lock_timeout,
@@ -295,6 +302,31 @@ impl Settings {
             terraform: environment.terraform.clone(),
             ansible: environment.ansible.clone(),
         })
+    }
+
+    /// Returns the global options and the variables that affect the choice of a cluster.
+    pub(crate) fn selection_input(&self) -> SelectionInput<'_> {
+        // Commands change `context` to stay on their cluster. Unlike the flag, that does not override an endpoint.
+        let context = self.context.as_deref();
+        SelectionInput {
+            context_flag: if self.context_flag.is_some() { context } else { None },
+            context_variable: context,
+            has_endpoint_flag: self.reach.typed,
+            has_endpoint_variable: !self.reach.typed && !self.reach.endpoints.is_empty(),
+            ..SelectionInput::default()
+        }
+    }
+
+    /// Returns what a suggested command inherits from the shell, and what it must repeat.
+    pub(crate) fn hint_environment(&self) -> HintEnvironment {
+        let endpoint::ConnectionEnv { endpoint, ca_file, token_file } = &self.shell_reach;
+        HintEnvironment {
+            options: self.repeated.clone(),
+            context_flag: self.context_flag.clone(),
+            context_variable: self.shell_context.clone(),
+            has_endpoint_variable: endpoint.is_some(),
+            has_credential_variable: ca_file.is_some() || token_file.is_some(),
+        }
     }
 }
 

@@ -72,5 +72,8 @@ pub(super) fn can_update_in_place(desired: &DesiredResource, spec: &Spec) -> boo
 
 /// Describes a difference, for example `tag Owner is bob, desired kvctl`.
 pub(super) fn describe_difference(difference: &FieldDifference) -> String {
+    if difference.field == "running" && difference.from == "no" {
+        return "it is not running".to_owned();
+    }
     format!("{} is {}, desired {}", difference.field, difference.from, difference.to)
 }

@@ -8,8 +8,11 @@ use std::ops::Range;
 
 use clap::{Arg, Command};
 
+use crate::context::Provider;
+
 /// Punctuation that ends a command when it follows a word.
 const COMMAND_TERMINATORS: &[char] = &[';', ',', '.', ':', ')', '\'', '"', '`', '!', '?'];
+const QUOTED_APOSTROPHE: &str = r"'\''";
 
 /// How a command selects its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +39,8 @@ pub struct FoundCommand {
     pub concerns: ClusterSelection,
     /// Whether the command selects its cluster explicitly.
     pub names_cluster: bool,
+    /// The cluster's name, if it is among the arguments.
+    pub(super) cluster_name: Option<String>,
     /// The long options that are present.
     options: Vec<String>,
     /// The long options that the subcommand accepts.
@@ -54,17 +59,32 @@ impl FoundCommand {
     pub fn takes(&self, option: &str) -> bool {
         self.accepted_options.contains(&option)
     }
+
+    /// Whether `--file` or `--provider` may be added to select a cluster. The `--file` of `kv put` holds a value.
+    pub(super) fn can_add(&self, option: &str) -> bool {
+        self.takes(option) && !self.has(option) && self.path != ["kv", "put"]
+    }
+
+    pub(super) fn provider(&self) -> Option<Provider> {
+        let value = self.words.iter().skip_while(|word| *word != "--provider").nth(1)?;
+        Provider::from_name(value)
+    }
 }
 
 /// Returns the commands in a text, in order. A bare `kvctl` is not a command.
 pub(crate) fn find_commands(grammar: &'static Command, text: &str) -> Vec<FoundCommand> {
+    find_commands_about(grammar, text, None)
+}
+
+/// Like [`find_commands`], but recognizes the name of `cluster` even if it looks like prose.
+pub(super) fn find_commands_about(grammar: &'static Command, text: &str, cluster: Option<&str>) -> Vec<FoundCommand> {
     let mut found: Vec<FoundCommand> = Vec::new();
     for (start, _) in text.match_indices("kvctl ") {
         let is_word_character = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
         let part_of_a_word = text[..start].chars().next_back().is_some_and(is_word_character);
         let within_previous_command = found.last().is_some_and(|last| last.place.end > start);
         if !part_of_a_word && !within_previous_command {
-            found.extend(CommandScanner::new(grammar, text, start).run());
+            found.extend(CommandScanner::new(grammar, text, start, cluster).run());
         }
     }
     found
@@ -83,7 +103,7 @@ fn word_at(text: &str, from: usize) -> Option<Word<'_>> {
     let rest = text[from..].strip_prefix(' ')?;
     let start = from + 1;
     let quote = rest.chars().next().filter(|letter| matches!(letter, '\'' | '"'));
-    if let Some((inside, after)) = quote.and_then(|quote| rest[1..].split_once(quote)) {
+    if let Some((inside, after)) = quote.and_then(|quote| split_at_closing_quote(&rest[1..], quote)) {
         let end = text.len() - after.len();
         let ends_command = after.starts_with(COMMAND_TERMINATORS);
         return Some(Word { text: inside, end, quoted: true, ends_command });
@@ -93,6 +113,13 @@ fn word_at(text: &str, from: usize) -> Option<Word<'_>> {
     let bare = with_punctuation.trim_end_matches(COMMAND_TERMINATORS);
     let ends_command = bare.len() < with_punctuation.len();
     (!bare.is_empty()).then(|| Word { text: bare, end: start + bare.len(), quoted: false, ends_command })
+}
+
+/// Returns the text before and after the closing quote. `'\''` stands for an apostrophe, and closes nothing.
+fn split_at_closing_quote(text: &str, quote: char) -> Option<(&str, &str)> {
+    let masked = text.replace(QUOTED_APOSTROPHE, &" ".repeat(QUOTED_APOSTROPHE.len()));
+    let end = masked.find(quote)?;
+    Some((&text[..end], &text[end + 1..]))
 }
 
 /// Whether a word is unlikely to be prose.
@@ -115,6 +142,8 @@ fn matches_argument(word: &Word<'_>, argument: &Arg) -> bool {
 /// Matches the words of one command against the grammar.
 struct CommandScanner<'a> {
     text: &'a str,
+    /// The cluster that the text is about.
+    cluster: Option<&'a str>,
     /// The grammar of the last subcommand so far.
     command: &'static Command,
     positionals: Vec<&'static Arg>,
@@ -123,7 +152,7 @@ struct CommandScanner<'a> {
 
 impl<'a> CommandScanner<'a> {
     /// Starts a scan with only the word `kvctl`, which stands at offset `start` of `text`.
-    fn new(grammar: &'static Command, text: &'a str, start: usize) -> Self {
+    fn new(grammar: &'static Command, text: &'a str, start: usize, cluster: Option<&'a str>) -> Self {
         let end = start + "kvctl".len();
         let found = FoundCommand {
             place: start..end,
@@ -132,10 +161,11 @@ impl<'a> CommandScanner<'a> {
             subcommand_end: end,
             concerns: ClusterSelection::Nothing,
             names_cluster: false,
+            cluster_name: None,
             options: Vec::new(),
             accepted_options: Vec::new(),
         };
-        Self { text, command: grammar, positionals: Vec::new(), found }
+        Self { text, cluster, command: grammar, positionals: Vec::new(), found }
     }
 
     /// Consumes words until the command ends, and then notes how it selects its cluster and which options it accepts.
@@ -153,13 +183,13 @@ impl<'a> CommandScanner<'a> {
     }
 
     fn add(&mut self, word: &Word<'_>) {
-        self.found.words.push(word.text.to_owned());
+        self.found.words.push(word.text.replace(QUOTED_APOSTROPHE, "'"));
         self.found.place.end = word.end;
     }
 
     /// Consumes a word. Returns false if it is not part of the command.
     fn consume(&mut self, word: &Word<'_>) -> bool {
-        let is_option = !word.quoted && word.text.len() > 1 && word.text.starts_with('-');
+        let is_option = !word.quoted && word.text.starts_with('-') && !matches!(word.text, "-" | "->");
         if is_option {
             self.add(word);
             self.consume_values(word);
@@ -176,12 +206,19 @@ impl<'a> CommandScanner<'a> {
             return true;
         }
 
-        let Some(argument) = self.positionals.first().copied().filter(|argument| matches_argument(word, argument))
-        else {
+        let Some(argument) = self.positionals.first().copied() else { return false };
+        // Prose does not continue with an option.
+        let precedes_option = self.text[word.end..].starts_with(" --");
+        let is_cluster_name = names_a_cluster(argument) && (self.cluster == Some(word.text) || precedes_option);
+        if !is_cluster_name && !matches_argument(word, argument) {
             return false;
-        };
+        }
+
         self.add(word);
-        self.found.names_cluster |= names_a_cluster(argument);
+        if names_a_cluster(argument) {
+            self.found.names_cluster = true;
+            self.found.cluster_name = Some(word.text.to_owned());
+        }
         // An argument that takes several values also matches the following words.
         let takes_one_value = argument.get_num_args().is_none_or(|count| count.max_values() <= 1);
         if takes_one_value {
@@ -199,7 +236,8 @@ impl<'a> CommandScanner<'a> {
         };
         let Some(argument) = self.command.get_arguments().find(has_name) else { return };
         self.found.options.extend(argument.get_long().map(str::to_owned));
-        self.found.names_cluster |= matches!(argument.get_long(), Some("context" | "file"));
+        let is_spec_file = argument.get_long() == Some("file") && self.found.path != ["kv", "put"];
+        self.found.names_cluster |= is_spec_file || argument.get_long() == Some("context");
 
         if word.ends_command || word.text.contains('=') || !argument.get_action().takes_values() {
             return;
@@ -224,7 +262,7 @@ impl<'a> CommandScanner<'a> {
 fn cluster_selection(path: &[String], command: &Command) -> ClusterSelection {
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     match path.as_slice() {
-        [] | ["completions" | "man" | "explain" | "doctor" | "compare" | "help", ..] => ClusterSelection::Nothing,
+        [] | ["completions" | "man" | "explain" | "doctor" | "help", ..] => ClusterSelection::Nothing,
         ["context", "use" | "delete" | "list" | "add"] | ["cluster", "init" | "list"] => ClusterSelection::Nothing,
         _ if command.get_positionals().next().is_some_and(names_a_cluster) => ClusterSelection::Named,
         _ => ClusterSelection::Context,

@@ -2,8 +2,9 @@
 //!
 //! Messages use the short form of a command (`kvctl logs`). `find` locates such commands with kvctl's own grammar. When
 //! a message is printed, [`HintCompleter`] adds the options and cluster name of the current invocation, so the code
-//! that writes a hint does not have to.
+//! that writes a hint does not have to. `additions` decides which of them a command needs.
 
+mod additions;
 mod completion;
 mod find;
 
@@ -12,13 +13,16 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+pub(crate) use additions::HintEnvironment;
+use additions::HintSituation;
 pub use completion::CompletionKind;
 pub(crate) use completion::infer_completion_kind;
 pub(crate) use find::find_commands;
 pub use find::{ClusterSelection, FoundCommand};
 
 pub use crate::compat::{expected, find};
-use crate::context::{AwsLocation, Contexts, DEFAULT_CLUSTER};
+use crate::context::selection::{Selection, SelectionInput, TargetSource, select};
+use crate::context::{AwsLocation, Contexts};
 use crate::error::CommandError;
 
 /// Returns kvctl's command line grammar. It is passed in, because `cli` depends on every command.
@@ -29,10 +33,9 @@ pub(crate) type Grammar = fn() -> &'static clap::Command;
 pub struct HintCompleter {
     grammar: Grammar,
     state_dir: PathBuf,
-    /// This invocation's state directory and connection options, with their values as typed.
-    options: Vec<(&'static str, String)>,
-    /// The value of `KVCTL_CONTEXT`.
-    env_context: Option<String>,
+    environment: HintEnvironment,
+    /// The choice of this invocation. It has the provider of a cluster that is not saved yet.
+    selection: Arc<Mutex<Option<Selection>>>,
     /// The cluster that this invocation targets, once it is known.
     cluster: Arc<Mutex<Option<String>>>,
     /// The option that supplied the cluster's specification. Hints need it until the cluster has a context.
@@ -42,17 +45,12 @@ pub struct HintCompleter {
 }
 
 impl HintCompleter {
-    pub(crate) fn with_grammar(
-        grammar: Grammar,
-        state_dir: &Path,
-        options: Vec<(&'static str, String)>,
-        env_context: Option<String>,
-    ) -> Self {
+    pub(crate) fn with_grammar(grammar: Grammar, state_dir: &Path, environment: HintEnvironment) -> Self {
         Self {
             grammar,
             state_dir: state_dir.to_owned(),
-            options,
-            env_context,
+            environment,
+            selection: Arc::default(),
             cluster: Arc::default(),
             spec_option: Arc::default(),
             aws_location: Arc::default(),
@@ -61,7 +59,16 @@ impl HintCompleter {
 
     /// Returns a copy that does not share its cluster with this one.
     pub(crate) fn detached(&self) -> Self {
-        Self { cluster: Arc::default(), spec_option: Arc::default(), aws_location: Arc::default(), ..self.clone() }
+        Self::with_grammar(self.grammar, &self.state_dir, self.environment.clone())
+    }
+
+    /// Records the choice of this invocation. A name or a default may be a wrong guess, so hints refer to such a
+    /// cluster only after [`Self::set_cluster`].
+    pub(crate) fn set_selection(&self, selection: Selection) {
+        if selection.source == TargetSource::Context {
+            self.set_cluster(&selection.label);
+        }
+        *self.selection.lock() = Some(selection);
     }
 
     /// Sets the cluster that this invocation targets, by cluster or context name.
@@ -102,115 +109,61 @@ impl HintCompleter {
     /// Like [`Self::complete`], for a text about the given cluster.
     #[must_use]
     pub fn complete_for(&self, cluster: Option<&str>, text: &str) -> String {
-        const ROOM_FOR_OPTIONS: usize = 64;
-        let has_nothing_to_add = self.options.is_empty() && cluster.is_none();
+        let has_nothing_to_add = self.environment.options.is_empty() && cluster.is_none();
         if has_nothing_to_add || !text.contains("kvctl ") {
             return text.to_owned();
         }
 
         // The message must be printed even if the contexts cannot be read.
         let contexts = Contexts::load(&self.state_dir).unwrap_or_default();
-        let mut output = String::with_capacity(text.len() + ROOM_FOR_OPTIONS);
+        let subject = cluster.and_then(|name| self.subject(name, &contexts));
+        let spec_option = self.spec_option.lock().clone();
+        let situation = HintSituation { environment: &self.environment, contexts: &contexts, subject, spec_option };
+        self.rewrite(text, cluster, |found| situation.additions(found).apply(text, found))
+    }
+
+    /// Appends `options` to each `cluster up` in an error that continues or repeats this invocation.
+    pub(crate) fn repeat_for_up(&self, error: CommandError, options: &str) -> CommandError {
+        let cluster = self.cluster.lock().clone();
+        error.map_text(|text| {
+            self.rewrite(text, cluster.as_deref(), |found| {
+                let command = &text[found.place.clone()];
+                let is_for_other_cluster = found.cluster_name.is_some() && found.cluster_name != cluster;
+                let chooses_its_data = found.has("restore-from") || found.has("start-empty");
+                if found.path != ["cluster", "up"] || is_for_other_cluster || chooses_its_data {
+                    return command.to_owned();
+                }
+                format!("{command} {options}")
+            })
+        })
+    }
+
+    /// Identifies the cluster that a message calls `name`. Returns `None` if it is the one at an endpoint.
+    fn subject(&self, name: &str, contexts: &Contexts) -> Option<Selection> {
+        match &*self.selection.lock() {
+            Some(selection) if selection.source == TargetSource::Endpoint => return None,
+            Some(selection) if selection.label == name => return Some(selection.clone()),
+            _ => {}
+        }
+
+        // `doctor` names the cluster at an endpoint after its address.
+        let has_endpoint = self.environment.has_endpoint_flag() || self.environment.has_endpoint_variable;
+        if has_endpoint && !contexts.known_names().contains(&name) {
+            return None;
+        }
+        select(&SelectionInput { name: Some(name), ..SelectionInput::default() }, contexts, contexts).ok()
+    }
+
+    /// Replaces each kvctl command in a text about `cluster`.
+    fn rewrite(&self, text: &str, cluster: Option<&str>, replace: impl Fn(&FoundCommand) -> String) -> String {
+        let mut output = String::new();
         let mut copied_until = 0;
-        for found in find_commands((self.grammar)(), text) {
+        for found in find::find_commands_about((self.grammar)(), text, cluster) {
             output.push_str(&text[copied_until..found.place.start]);
-            self.append_command(&mut output, text, &found, &contexts, cluster);
+            output.push_str(&replace(&found));
             copied_until = found.place.end;
         }
-        output.push_str(&text[copied_until..]);
-        output
-    }
-
-    /// Appends the command `found` in `text`, with what it needs to select `cluster`, if the cluster is known.
-    fn append_command(
-        &self,
-        output: &mut String,
-        text: &str,
-        found: &FoundCommand,
-        contexts: &Contexts,
-        cluster: Option<&str>,
-    ) {
-        let program_end = found.place.start + "kvctl".len();
-        output.push_str(&text[found.place.start..program_end]);
-        self.append_global_options(output, found);
-
-        // Until a cluster has a context, a command needs the option that supplied its specification, such as `--file`.
-        let has_context =
-            |name: &str| contexts.contexts.contains_key(name) || contexts.others.iter().any(|other| other == name);
-        let needs_spec = cluster.is_some_and(|name| !has_context(name)) && !found.names_cluster;
-        let spec_option = self.spec_option.lock().clone().filter(|(option, _)| needs_spec && found.takes(option));
-        let cluster_to_add = match spec_option {
-            // A file names the cluster.
-            Some(("file", _)) => None,
-            _ => cluster.filter(|cluster| !self.already_selects(found, text, contexts, cluster)),
-        };
-
-        append_arguments(output, text, found, contexts, cluster_to_add);
-        if let Some((option, value)) = spec_option {
-            output.push_str(&format!(" --{option} {value}"));
-        }
-    }
-
-    /// Appends this invocation's `--state-dir` and connection options, as far as the command needs and lacks them.
-    fn append_global_options(&self, output: &mut String, found: &FoundCommand) {
-        let uses_selected_cluster = found.concerns != ClusterSelection::Nothing && !found.names_cluster;
-        // `doctor` checks the cluster of the connection options in addition to all known ones.
-        let needs_connection_options = uses_selected_cluster || found.path == ["doctor"];
-        for (option, value) in &self.options {
-            let is_needed = *option == "state-dir" || needs_connection_options;
-            if is_needed && !found.has(option) {
-                output.push_str(&format!(" --{option} {value}"));
-            }
-        }
-    }
-
-    /// Whether `cluster` need not be added to a command: it uses no cluster, names one itself, or defaults to this one.
-    fn already_selects(&self, found: &FoundCommand, text: &str, contexts: &Contexts, cluster: &str) -> bool {
-        let has_option = |option: &str| found.has(option) || self.options.iter().any(|(given, _)| *given == option);
-        let needs_no_cluster = found.concerns == ClusterSelection::Nothing;
-        let selects_explicitly = found.names_cluster || has_option("context") || has_option("endpoint");
-        if needs_no_cluster || selects_explicitly {
-            return true;
-        }
-
-        // `find` takes a plain word after a command for prose, but in `kvctl cluster up prod` it is the cluster's name.
-        let takes_cluster_name = found.concerns == ClusterSelection::Named;
-        let next_word = text[found.place.end..].trim_start_matches(' ').split([' ', ';', ',', '\n']).next();
-        if takes_cluster_name && next_word == Some(cluster) {
-            return true;
-        }
-
-        match self.env_context.as_deref().or(contexts.current.as_deref()) {
-            Some(selected) => selected == cluster,
-            // After the current context was deleted, commands do not fall back to the default cluster.
-            None if contexts.deselected.is_some() => false,
-            None => takes_cluster_name && cluster == DEFAULT_CLUSTER,
-        }
-    }
-}
-
-/// Appends the words of `found` that follow `kvctl`, with `cluster_to_add` as an argument or as `--context`.
-fn append_arguments(
-    output: &mut String,
-    text: &str,
-    found: &FoundCommand,
-    contexts: &Contexts,
-    cluster_to_add: Option<&str>,
-) {
-    let program_end = found.place.start + "kvctl".len();
-    // If a context's name differs from its cluster's, only `--context` can select it.
-    let is_cluster_name = |name: &str| contexts.contexts.get(name).is_none_or(|context| context.cluster == name);
-    match cluster_to_add {
-        Some(name) if found.concerns == ClusterSelection::Named && is_cluster_name(name) => {
-            output.push_str(&text[program_end..found.subcommand_end]);
-            output.push_str(&format!(" {name}"));
-            output.push_str(&text[found.subcommand_end..found.place.end]);
-        }
-        Some(name) => {
-            output.push_str(&format!(" --context {name}"));
-            output.push_str(&text[program_end..found.place.end]);
-        }
-        None => output.push_str(&text[program_end..found.place.end]),
+        output + &text[copied_until..]
     }
 }
 
@@ -254,17 +207,7 @@ mod tests {
     fn caller(current: Option<&str>, options: &[(&'static str, &str)]) -> (tempfile::TempDir, HintCompleter) {
         let dir = tempfile::tempdir().expect("a folder");
         let state = dir.path().join("state");
-        let context = |name: &str, cluster: &str| {
-            let context = ClusterContext {
-                provider: "local".to_owned(),
-                cluster: cluster.to_owned(),
-                endpoints: Vec::new(),
-                ca_file: PathBuf::new(),
-                token_file: PathBuf::new(),
-                aws: None,
-            };
-            (name.to_owned(), context)
-        };
+        let context = |name: &str, cluster: &str| (name.to_owned(), ClusterContext::sample(cluster, "local"));
         let contexts = [context("local", "local"), context("stage", "stage"), context("side-door", "stage")];
         let current = current.map(str::to_owned);
         let contexts = Contexts { current, contexts: contexts.into(), ..Contexts::default() };
@@ -327,12 +270,30 @@ mod tests {
         check("stage", "kvctl cluster plan", "kvctl cluster plan stage");
         caller.set_spec_option(("provider", "aws".to_owned()));
         check("new", "kvctl cluster up", "kvctl cluster up new --provider aws");
+        for hint in ["kvctl cluster up new --provider aws", "kvctl cluster down new --provider aws --delete-data"] {
+            check("new", hint, hint);
+        }
+        check("new", "kvctl cluster up --provider aws", "kvctl cluster up new --provider aws");
+    }
+
+    #[test]
+    fn only_hints_that_continue_up_repeat_its_options() {
+        let (_dir, caller) = caller(Some("local"), &[]);
+        caller.set_cluster("stage");
+        let repeat =
+            |text: &str| caller.repeat_for_up(CommandError::failed(text), "--restore-from b").message().to_owned();
+        for hint in ["kvctl cluster up", "kvctl cluster up stage", r"kvctl cluster up --kvnode 'it'\''s here'"] {
+            assert_eq!(repeat(&format!("{hint}; or wait")), format!("{hint} --restore-from b; or wait"));
+        }
+        for hint in ["kvctl logs", "kvctl cluster up NAME", "kvctl cluster up --start-empty"] {
+            assert_eq!(repeat(hint), hint);
+        }
     }
 
     #[test]
     fn hints_respect_context_from_environment() {
         let (_dir, caller) = caller(Some("local"), &[]);
-        let caller = HintCompleter { env_context: Some("stage".to_owned()), ..caller };
+        let caller = HintCompleter::new(&caller.state_dir, Vec::new(), Some("stage".to_owned()));
         assert_eq!(caller.complete_for(Some("stage"), "kvctl kv get x"), "kvctl kv get x");
         assert_eq!(caller.complete_for(Some("local"), "kvctl node list"), "kvctl --context local node list");
     }

@@ -12,6 +12,7 @@ use kvclient::{Error, Options};
 
 use crate::cluster::dispatch;
 use crate::cluster::lifecycle::save_context;
+use crate::context::selection::TargetSource;
 use crate::context::{ClusterContext, Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -34,32 +35,60 @@ pub(crate) struct NewContext {
     pub(crate) dry_run: bool,
 }
 
-pub(crate) fn delete(session: &Session, mut contexts: Contexts, name: &str, dry_run: bool) -> Result<(), CommandError> {
-    contexts.find(Some(name))?;
-    contexts.remove(name);
-    save(session, &contexts, dry_run, &format!("delete {name}"))
+pub(crate) fn delete(session: &Session, name: &str, dry_run: bool) -> Result<(), CommandError> {
+    apply(session, dry_run, &format!("delete {name}"), |contexts| {
+        contexts.find(Some(name))?;
+        contexts.remove(name);
+        Ok(())
+    })
 }
 
 /// Selects a context. The deleted context of a cluster created on this machine is rebuilt.
-pub(crate) fn choose(session: &Session, contexts: Contexts, name: &str, dry_run: bool) -> Result<(), CommandError> {
-    let mut changed = contexts;
-    if !changed.contexts.contains_key(name)
-        && let Some(context) = dispatch::rebuild_context(session, name)?
-    {
-        changed.contexts.insert(name.to_owned(), context);
-    }
+pub(crate) fn choose(session: &Session, name: &str, dry_run: bool) -> Result<(), CommandError> {
+    apply(session, dry_run, &format!("choose {name}"), |contexts| {
+        if !contexts.contexts.contains_key(name)
+            && let Some(context) = dispatch::rebuild_context(session, name)?
+        {
+            contexts.insert_own(name, context)?;
+        }
 
-    // The lookup refuses an unknown name.
-    changed.find(Some(name))?;
-    changed.current = Some(name.to_owned());
-    save(session, &changed, dry_run, &format!("choose {name}"))
+        // The lookup refuses an unknown name.
+        contexts.find(Some(name))?;
+        contexts.current = Some(name.to_owned());
+        Ok(())
+    })
 }
 
-fn save(session: &Session, contexts: &Contexts, dry_run: bool, what: &str) -> Result<(), CommandError> {
+fn apply(
+    session: &Session,
+    dry_run: bool,
+    what: &str,
+    change: impl Fn(&mut Contexts) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    // Taking the lock creates the state directory, which a dry run or a mistyped name must not do.
+    change(&mut Contexts::load(&session.settings.state_dir)?)?;
     if dry_run {
         return session.ui.line(format!("would {what}"));
     }
-    contexts.save(&session.settings.state_dir)
+    Contexts::update(&session.settings.state_dir, change)
+}
+
+/// Prints a note if a variable keeps commands from using the current context.
+pub(crate) fn note_override(session: &Session) -> Result<(), CommandError> {
+    let input = session.settings.selection_input();
+    if input.context_flag.is_some() || input.has_endpoint_flag {
+        return Ok(());
+    }
+
+    let contexts = Contexts::load(&session.settings.state_dir)?;
+    let Some(current) = &contexts.current else { return Ok(()) };
+    let selection = session.select(&contexts, None)?;
+    if selection.source == TargetSource::Endpoint {
+        session.ui.note(format!("KVCTL_ENDPOINT overrides the current context, {current}"));
+    } else if selection.label != *current {
+        session.ui.note(format!("KVCTL_CONTEXT={} overrides the current context, {current}", selection.label));
+    }
+    Ok(())
 }
 
 pub(crate) async fn add(session: &Session, contexts: &Contexts, options: &NewContext) -> Result<(), CommandError> {

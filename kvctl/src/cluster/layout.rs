@@ -8,6 +8,7 @@ use infra::network;
 use infra::topology::{LocalSpec, LocalZoneSpec, ValidationError};
 
 use crate::advice::quote_path;
+pub(crate) use crate::context::Provider;
 use crate::error::CommandError;
 
 /// The command-line options that describe a cluster.
@@ -29,28 +30,6 @@ pub(crate) struct LayoutOptions {
     pub(crate) gossip_port: Option<u16>,
     /// Accept a layout that cannot survive the loss of one zone.
     pub(crate) accept_zone_outage: bool,
-}
-
-/// The platform that a cluster runs on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Provider {
-    /// Processes on this machine.
-    Local,
-    /// Existing machines, reached over ssh.
-    Hosts,
-    /// EC2 instances.
-    Aws,
-}
-
-impl Provider {
-    /// Returns the provider's name on the command line and in contexts.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Local => "local",
-            Self::Hosts => "hosts",
-            Self::Aws => "aws",
-        }
-    }
 }
 
 /// Returns an error that lists every problem of a specification with its fix.

@@ -68,7 +68,10 @@ pub struct ContextAddArgs {
 #[derive(Serialize)]
 struct ContextJson<'a> {
     name: &'a str,
+    /// Whether it is the saved current context.
     current: bool,
+    /// Whether commands use it, given this invocation's flags and variables.
+    selected: bool,
     #[serde(flatten)]
     context: &'a ClusterContext,
 }
@@ -86,8 +89,11 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
             contexts::add(session, &contexts, &NewContext { name: name.clone(), keep_context, unchecked, dry_run })
                 .await?;
         }
-        Command::Use(args) => contexts::choose(session, contexts, &args.name, args.dry_run)?,
-        Command::Delete(args) => contexts::delete(session, contexts, &args.name, args.dry_run)?,
+        Command::Use(args) => {
+            contexts::choose(session, &args.name, args.dry_run)?;
+            contexts::note_override(session)?;
+        }
+        Command::Delete(args) => contexts::delete(session, &args.name, args.dry_run)?,
     }
     Ok(Exit::Ok)
 }
@@ -99,7 +105,8 @@ fn show(session: &Session, contexts: &Contexts, named: Option<&str>) -> Result<(
     };
     let current = contexts.current.as_ref() == Some(&name);
     if session.is_machine_readable() {
-        return session.ui.json(&ContextJson { name: &name, current, context: &context });
+        let selected = session.select(contexts, None)?.marks(&name, &context.provider);
+        return session.ui.json(&ContextJson { name: &name, current, selected, context: &context });
     }
     let rows = [
         ["name".to_owned(), name],
@@ -113,12 +120,18 @@ fn show(session: &Session, contexts: &Contexts, named: Option<&str>) -> Result<(
 }
 
 fn list(session: &Session, contexts: &Contexts) -> Result<(), CommandError> {
+    let selection = session.select(contexts, None)?;
     let current = |name: &String| contexts.current.as_deref() == Some(name);
     if session.is_machine_readable() {
         let documents: Vec<ContextJson<'_>> = contexts
             .contexts
             .iter()
-            .map(|(name, context)| ContextJson { name, current: current(name), context })
+            .map(|(name, context)| ContextJson {
+                name,
+                current: current(name),
+                selected: selection.marks(name, &context.provider),
+                context,
+            })
             .collect();
         return session.ui.json(&documents);
     }
@@ -126,11 +139,12 @@ fn list(session: &Session, contexts: &Contexts) -> Result<(), CommandError> {
         .contexts
         .iter()
         .map(|(name, context)| {
-            let mark = if current(name) { "*" } else { "" };
+            let mark = if selection.marks(name, &context.provider) { "*" } else { "" };
             [mark.to_owned(), name.clone(), context.provider.clone(), context.endpoints.join(" ")]
         })
         .collect();
-    session.ui.line(draw_table(["", "context", "provider", "endpoints"], &rows))
+    session.ui.line(draw_table(["", "context", "provider", "endpoints"], &rows))?;
+    contexts::note_override(session)
 }
 
 // Names of release 0.3.0.

@@ -2,8 +2,10 @@
 //!
 //! `table` draws rows, `progress` shows running tasks with `spinners`, and `json` writes documents. `idle_notice` covers
 //! waits without a progress task, `prompt` asks questions, and `keyboard` reads keys. `stdout` handles a closed pipe.
-//! Messages get their commands completed, and `screen` fits them to a terminal with `wrap`. Data is printed unchanged.
+//! Messages get their commands completed, and `screen` fits them to a terminal with `wrap`, except for
+//! `command_lines`. Data is printed unchanged.
 
+mod command_lines;
 pub(crate) mod idle_notice;
 pub mod json;
 pub(crate) mod keyboard;
@@ -15,7 +17,7 @@ mod stdout;
 pub mod table;
 mod wrap;
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 
 pub(crate) use self::screen::Stream;
 use crate::advice::{Grammar, HintCompleter};
@@ -54,13 +56,10 @@ impl Ui {
         if let Some(width) = settings.width {
             table::set_terminal_width(width);
         }
+        command_lines::set_grammar(grammar);
 
-        // The commands that hints suggest must repeat this run's flags to reach the same cluster.
-        let flags_to_repeat = settings.repeated.clone();
-        let hint_completer =
-            HintCompleter::with_grammar(grammar, &settings.state_dir, flags_to_repeat, settings.shell_context.clone());
         Self {
-            caller: hint_completer,
+            caller: HintCompleter::with_grammar(grammar, &settings.state_dir, settings.hint_environment()),
             interruption: Interruption::default(),
             color,
             quiet,
@@ -119,7 +118,8 @@ impl Ui {
     /// Wraps text to the terminal's width, because [`Ui::picture`] clips long lines.
     #[must_use]
     pub fn fitted(&self, sentence: &str) -> String {
-        wrap::wrap(sentence, self.terminal_width())
+        let width = self.terminal_width();
+        sentence.split('\n').map(|line| wrap::wrap_line(line, width)).collect::<Vec<_>>().join("\n")
     }
 
     /// The terminal's columns, or 80 without one.
@@ -245,7 +245,19 @@ fn escape_for_terminal(bytes: &[u8]) -> String {
 fn print_stderr(text: &str) {
     idle_notice::clear();
     let text = Stream::Stderr.fit(text);
-    let _ignored = spinners::print_above(|| writeln!(io::stderr().lock(), "{text}"));
+    spinners::print_above(|| write_stderr_line(&text));
+}
+
+#[cfg(not(test))]
+fn write_stderr_line(text: &str) {
+    use std::io::Write;
+    let _ignored = writeln!(io::stderr().lock(), "{text}");
+}
+
+/// The test runner captures only this macro, which would panic on a closed pipe.
+#[cfg(test)]
+fn write_stderr_line(text: &str) {
+    eprintln!("{text}");
 }
 
 /// Prints an error at the very end of a run.

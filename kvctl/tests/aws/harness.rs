@@ -199,6 +199,8 @@ impl AwsTestBed {
             took: clock::monotonic_now().duration_since(began),
         };
         assert!(exit.is_some(), "kvctl did not end in {RUN_TIMEOUT:?}\n{run}");
+        crate::printed_commands::assert_valid(&run.stdout);
+        crate::printed_commands::assert_valid(&run.stderr);
         run
     }
 }

@@ -26,6 +26,8 @@ mod instances;
 mod inventory;
 mod network;
 mod operator;
+#[path = "../it/printed_commands.rs"]
+mod printed_commands;
 mod proxy;
 mod rolling;
 mod sample;

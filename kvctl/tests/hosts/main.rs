@@ -22,6 +22,8 @@ mod load;
 mod needs;
 mod occupied;
 mod operator;
+#[path = "../it/printed_commands.rs"]
+mod printed_commands;
 mod recovery;
 mod remote;
 mod signals;

@@ -57,7 +57,11 @@ impl<'a> HostsOperator<'a> {
 
     /// Runs kvctl inside the machines' network. The error contains its output.
     pub(crate) fn run(&self, line: &str) -> Result<String, String> {
-        self.cluster.lab.try_run_inside(&self.arguments(line).iter().map(String::as_str).collect::<Vec<_>>())
+        let arguments = self.arguments(line);
+        let result = self.cluster.lab.try_run_inside(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
+        let (Ok(output) | Err(output)) = &result;
+        crate::printed_commands::assert_valid(output);
+        result
     }
 
     /// Like [`Self::run`], in the background. Each wrapper replaces itself, so the child is kvctl.

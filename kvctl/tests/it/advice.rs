@@ -6,12 +6,13 @@ use std::fs;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
-use kvctl::advice::find;
+use kvctl::advice::{HintCompleter, find};
 use kvctl::cli::{Cli, Command};
 use kvctl::commands::is_read_only_command;
 
 use crate::cluster::LocalTestCluster;
 use crate::documents::{find_files, repository_root};
+use crate::printed_commands::find_invalid;
 
 /// Phrases that mention a command without suggesting it.
 const MENTIONS: [&str; 3] = ["kvctl drill (pid ", "kvctl token\n", "kvctl token create' makes one"];
@@ -38,6 +39,39 @@ fn every_suggested_command_parses() {
     }
     assert!(count > 150, "only {count} were found");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// This also covers the messages that no test provokes.
+#[test]
+fn every_suggested_command_parses_after_completion() {
+    let messages: Vec<String> = collect_user_messages().into_iter().map(|message| message.text).collect();
+    let text = messages.join("\n").replace("{label}", "shop").replace("{cluster}", "shop");
+    let state = tempfile::tempdir().expect("a directory");
+
+    for (option, value) in [("provider", "aws"), ("file", "shop.yaml")] {
+        let completer = HintCompleter::new(state.path(), vec![("state-dir", "/state".to_owned())], None);
+        completer.set_cluster("shop");
+        completer.set_spec_option((option, value.to_owned()));
+
+        let completed = completer.complete(&text);
+        crate::printed_commands::assert_valid(&completed);
+        // A message that becomes part of an error is completed twice.
+        for (once, twice) in completed.lines().zip(completer.complete(&completed).lines()) {
+            assert_eq!(once, twice);
+        }
+    }
+}
+
+#[test]
+fn invalid_printed_command_is_detected() {
+    for (output, invalid) in [
+        ("  remove    kvctl cluster down shop --provider aws --delete-data --provider aws", 1),
+        (r#"{"commands":["kvctl logs --node a1","kvctl cluster up --sorted"]}"#, 1),
+        ("kvctl cluster up NAME --api-port 99999", 1),
+        ("kvctl cluster up --api-port NUMBER; made by kvctl token; kvctl -> terraform", 0),
+    ] {
+        assert_eq!(find_invalid(output).len(), invalid, "{output}");
+    }
 }
 
 #[test]

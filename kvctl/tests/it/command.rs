@@ -44,6 +44,10 @@ impl TestHome {
     pub(crate) fn run_with(&self, line: &str, environment: &[(&str, &str)]) -> KvctlOutput {
         let mut command = self.command(line);
         let Output { status, stdout, stderr } = command.envs(environment.iter().copied()).output().expect("kvctl runs");
+        for stream in [&stdout, &stderr] {
+            crate::printed_commands::assert_valid(&String::from_utf8_lossy(stream));
+        }
+
         let dir = self.path().to_string_lossy().into_owned();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(&dir, "HOME");
         KvctlOutput { exit: status.code().unwrap_or(-1), stdout: text(&stdout), stderr: text(&stderr) }

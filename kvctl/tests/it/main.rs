@@ -13,6 +13,7 @@ mod examples;
 mod failures;
 mod grammar;
 mod hosts;
+mod printed_commands;
 mod readme;
 mod security_groups;
 mod streams;

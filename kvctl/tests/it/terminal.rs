@@ -67,16 +67,22 @@ impl TerminalRun {
             let screen = self.read_screen();
             if let Some(status) = status {
                 assert_eq!(status.code(), Some(code), "{screen}");
+                crate::printed_commands::assert_valid(&self.written());
                 return screen;
             }
         }
+    }
+
+    /// Returns what kvctl has written, without the line breaks that the terminal adds.
+    pub(crate) fn written(&self) -> String {
+        String::from_utf8_lossy(&self.output).into_owned()
     }
 
     fn read_screen(&mut self) -> String {
         clock::pause_thread(Duration::from_millis(50));
         // The read ends with an error whenever nothing more is there.
         drop(self.master.read_to_end(&mut self.output));
-        let screen = interpret(&String::from_utf8_lossy(&self.output), self.columns);
+        let screen = interpret(&self.written(), self.columns);
         assert!(clock::monotonic_now() < self.deadline, "it takes too long:\n{screen}");
         screen
     }

@@ -14,6 +14,8 @@ mod jobs;
 mod lab;
 mod machine;
 mod needs;
+#[path = "../it/printed_commands.rs"]
+mod printed_commands;
 #[path = "../aws/terraform/tools.rs"]
 mod terraform_tools;
 mod whole;

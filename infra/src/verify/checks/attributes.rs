@@ -274,7 +274,7 @@ pub(super) const INSTANCES: &[Check] = &[
         title: "every instance exists and is running",
         rationale: "Each missing or stopped instance leaves its partitions with one replica fewer.",
         fix: "kvctl verify instances --fix starts or creates it; its data volume is kept.",
-        example: "instance kvstore-dev-node-a1: running is no, desired yes",
+        example: "instance kvstore-dev-node-a1: it is not running",
         kinds: &[Kind::Subnet, Kind::SecurityGroup, Kind::InstanceProfile, Kind::Instance],
         ..INSTANCE
     },

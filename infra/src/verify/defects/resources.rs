@@ -75,6 +75,7 @@ fn describe_change(kept: &MatchedResource<'_>, change: &FieldDifference) -> Stri
         (Spec::Role(found), Spec::Role(desired), "policies") => {
             describe_policy_changes(&found.policies, &desired.policies)
         }
+        (Spec::Instance(found), _, "running") if !found.running => "it is not running".to_owned(),
         (_, _, field) => format!("{field} is {}, desired {}", truncate(&change.from), truncate(&change.to)),
     }
 }

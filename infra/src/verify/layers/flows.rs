@@ -16,7 +16,7 @@ const HIGH_PORTS: RangeInclusive<u16> = 1024..=65535;
 const HTTPS_PORT: u16 = 443;
 /// The outbound access that every node needs: AWS services and packages, NTP and DNS.
 const OUTBOUND_SERVICES: [(u8, u16, &str); 4] =
-    [(TCP, HTTPS_PORT, "services and packages"), (UDP, 123, "the time"), (UDP, 53, "names"), (TCP, 53, "names")];
+    [(TCP, HTTPS_PORT, "services and packages"), (UDP, 123, "NTP"), (UDP, 53, "DNS"), (TCP, 53, "DNS")];
 
 /// Selects one of a zone's two subnets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -234,7 +234,7 @@ fn outbound_flows(network: &Network) -> Vec<IntendedFlow> {
         // Without NAT gateways only HTTPS leaves the VPC, to S3 through its gateway endpoint.
         for (protocol, port, purpose) in OUTBOUND_SERVICES {
             if port == HTTPS_PORT || !network.is_offline() {
-                flows.push(flow_to(world.clone(), protocol, port, format!("nodes ask the world for {purpose}")));
+                flows.push(flow_to(world.clone(), protocol, port, format!("nodes reach the internet for {purpose}")));
             }
         }
     }
@@ -374,6 +374,6 @@ mod tests {
         assert_eq!(count("replication between nodes"), 9);
         // Eight sources: six subnets, the rest of the VPC and the internet.
         assert_eq!(count("REST from clients"), 24);
-        assert_eq!(count("nodes ask the world for names"), 6);
+        assert_eq!(count("nodes reach the internet for DNS"), 6);
     }
 }

@@ -42,9 +42,9 @@ fn reference_matrix_is_complete_and_satisfied() {
     public -> lb must: REST from clients: as intended
     the network -> lb must: REST from clients: as intended
     the internet -> lb must: REST from clients: as intended
-    nodes -> the internet must: nodes ask the world for services and packages: as intended
-    nodes -> the internet must: nodes ask the world for the time: as intended
-    nodes -> the internet must: nodes ask the world for names: as intended
+    nodes -> the internet must: nodes reach the internet for services and packages: as intended
+    nodes -> the internet must: nodes reach the internet for NTP: as intended
+    nodes -> the internet must: nodes reach the internet for DNS: as intended
     the internet -> nodes+monitoring must not: everything else is denied: as intended
     the network -> nodes+monitoring must not: everything else is denied: as intended
     the internet -> lb must not: everything else is denied: as intended
@@ -76,7 +76,7 @@ fn a_blocked_row_names_the_layer_and_a_packet() {
         "sg-remove nodes in udp 7947 group:nodes",
         &[(gossip, NetworkLayer::SecurityGroup, "udp 10.0.32.11:40000 -> 10.0.0.11:7947")],
     );
-    let asked = ["services and packages", "the time", "names"].map(|what| format!("nodes ask the world for {what}"));
+    let asked = ["services and packages", "NTP", "DNS"].map(|what| format!("nodes reach the internet for {what}"));
     assert_blocked_rows(
         "route-remove private-us-east-1b 0.0.0.0/0",
         &[

@@ -8,6 +8,7 @@ use infra::verify::check::Topic;
 
 use crate::cluster::layout::{LayoutOptions, Provider};
 use crate::cluster::verify::Input;
+use crate::context::selection::ProviderScope;
 
 /// The arguments that select a cluster. By default there are none, and the context decides.
 #[derive(Default)]
@@ -18,18 +19,6 @@ pub(crate) struct ClusterArguments<'a> {
     pub(super) scope: ProviderScope,
     /// Whether the cluster need not exist yet.
     pub(super) may_create: bool,
-}
-
-/// The providers among which a command looks for its cluster.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum ProviderScope {
-    #[default]
-    Any,
-    /// Any, but only through a context, so there is no default cluster.
-    Api,
-    Only(Provider),
-    /// The default cluster in AWS takes the place of a local one.
-    NotLocal,
 }
 
 impl<'a> ClusterArguments<'a> {

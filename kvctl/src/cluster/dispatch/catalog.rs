@@ -44,7 +44,9 @@ pub(crate) fn list(session: &Session) -> Result<Vec<ListedCluster>, CommandError
         rows.push(ListedCluster::new(name, REMOTE, format!("at {}", context.endpoints.join(" ")), None));
     }
 
+    let selection = session.select(&contexts, None)?;
     for row in &mut rows {
+        row.selected = selection.marks(&row.name, row.provider);
         row.current = contexts.current.as_ref() == Some(&row.name);
     }
     Ok(rows)

@@ -76,10 +76,14 @@ pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) 
     refuse_foreign_options(provider, &options.tools, &aws_only)?;
     require_admin_token(&session, target)?;
 
-    match provider {
+    let result = match provider {
         Provider::Local => local::up(&session, &target.request, options).await,
         Provider::Hosts => hosts::up(&session, &target.request, options).await,
         Provider::Aws => aws::up(&session, &target.request, options).await,
+    };
+    match result {
+        Err(error) if options.keep_context => Err(session.ui.caller.repeat_for_up(error, "--keep-context")),
+        result => result,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The only place that chooses between local, hosts and AWS.
 //!
-//! `target` resolves a command's `arguments` to one cluster, and `selection`, `inspect` and `unused_input` check it.
+//! `target` resolves a command's `arguments` to one cluster, and `selection` keeps the session on it. `inspect` and
+//! `unused_input` check it.
 //! `lifecycle` and `operations` route each operation to its provider. `handle` is an existing cluster of any provider,
 //! `catalog` visits all known clusters, and `template` makes the first specification. A new provider is a directory
 //! beside `local`, and an arm in each match here.
@@ -14,6 +15,8 @@ mod operations;
 mod selection;
 mod target;
 mod template;
+#[cfg(test)]
+mod tests;
 mod unused_input;
 
 pub(crate) use arguments::ClusterArguments;
@@ -25,9 +28,11 @@ pub(crate) use operations::{
     drill, local_node_processes, logs, open_prometheus, open_ssh_tunnels, open_tunnels, rolling_restart, shell,
     unprotect, verify, with_ring_lock, with_ring_lock_if_free,
 };
-pub(crate) use selection::{Effect, select_target};
+pub(crate) use selection::select_target;
 pub(crate) use target::Target;
 pub(crate) use template::{configured_region, initial_specification, required_edit, specification_in_vpc};
+
+pub(crate) use crate::context::selection::Effect;
 
 // Only AWS has these, so there is nothing to choose.
 pub(crate) use super::aws::{BackupBucket, BucketUpload, open_access};

@@ -1,21 +1,19 @@
-//! Turns name, file, context and flags into the one cluster that a command works on.
+//! Reads what `context::selection` needs to choose a command's cluster, and holds the result.
 //!
-//! The name or the file comes first, then `--context`, the current context and the default. The provider comes from
-//! `--provider` or the file, then from the context or the state directories. No cluster is contacted.
+//! The inputs are the specification file, the contexts and the AWS state directories. No cluster is contacted.
 
 use infra::network::{Network, NetworkSpec};
 use infra::spec::Specification;
-use infra::topology::ClusterName;
 
-use super::arguments::{ClusterArguments, ProviderScope};
+use super::arguments::ClusterArguments;
 use crate::cluster::aws_target::state_dirs::AwsClusterDirs;
-use crate::cluster::hosts;
 use crate::cluster::layout::Provider;
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::spec_file::{SpecFile, described_cluster};
-use crate::context::{ClusterContext, Contexts, DEFAULT_CLUSTER};
+pub(super) use crate::context::selection::TargetSource;
+use crate::context::selection::{AwsLabels, DescribedCluster, Effect, Selection, SelectionInput, select};
+use crate::context::{ClusterContext, Contexts};
 use crate::error::CommandError;
-use crate::provider::hosts::cluster_state;
 use crate::session::{Session, api_only_error};
 
 /// The cluster that a command works on. It stays the same if the file or the current context changes meanwhile.
@@ -24,17 +22,6 @@ pub(crate) struct Target {
     pub(crate) request: ClusterRequest,
     pub(super) source: TargetSource,
     pub(super) location: Location,
-}
-
-/// The input that has selected a target.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TargetSource {
-    Name,
-    File,
-    Endpoint,
-    /// `--context`, `KVCTL_CONTEXT` or the current context.
-    Context,
-    Default,
 }
 
 /// How this machine knows a target.
@@ -50,17 +37,40 @@ impl Target {
     /// # Errors
     /// The file or the contexts cannot be read, or the arguments contradict each other.
     pub(crate) fn resolve(session: &Session, arguments: &ClusterArguments<'_>) -> Result<Self, CommandError> {
+        Self::resolve_for(session, arguments, Effect::Reads).map(|(target, _)| target)
+    }
+
+    pub(super) fn resolve_for(
+        session: &Session,
+        arguments: &ClusterArguments<'_>,
+        effect: Effect,
+    ) -> Result<(Self, Selection), CommandError> {
         // The file may be a pipe from a slow program that runs kvctl itself, so the contexts are read afterwards.
         let file = arguments.file.map(SpecFile::read).transpose()?;
         let contexts = Contexts::load(&session.settings.state_dir)?;
+        let aws = SavedAwsClusters(AwsClusterDirs::load(session, &contexts));
+        let described = file.as_ref().map(|file| describe(file, arguments.name, &aws)).transpose()?;
 
-        let resolver = Resolver { session, contexts: &contexts, arguments };
-        let mut target = match file {
-            Some(file) => resolver.by_file(file)?,
-            None => resolver.by_name()?,
+        let input = SelectionInput {
+            name: arguments.name,
+            file: described.as_ref(),
+            provider: arguments.layout.provider,
+            scope: arguments.scope,
+            may_create: arguments.may_create,
+            effect,
+            ..session.settings.selection_input()
         };
-        target.request.layout = arguments.layout.clone();
-        Ok(target)
+        let selection = select(&input, &contexts, &aws)?;
+
+        let (request, location) = if let Some(provider) = selection.provider {
+            let label = selection.label.clone();
+            (ClusterRequest { label, ..ClusterRequest::recorded(&selection.cluster) }, Location::Managed(provider))
+        } else {
+            let (label, context) = session.api_context(&contexts, &selection)?;
+            (ClusterRequest::recorded(&label), Location::ApiOnly(Box::new(context)))
+        };
+        let request = ClusterRequest { file: file.map(Box::new), layout: arguments.layout.clone(), ..request };
+        Ok((Self { request, source: selection.source, location }, selection))
     }
 
     /// Returns the target of a command whose properties declare one.
@@ -105,166 +115,33 @@ impl Target {
     }
 }
 
-struct Resolver<'a> {
-    session: &'a Session,
-    contexts: &'a Contexts,
-    arguments: &'a ClusterArguments<'a>,
+/// Identifies the cluster in a file. In AWS, `name` decides between clusters that fit the file equally.
+fn describe(file: &SpecFile, name: Option<&str>, aws: &SavedAwsClusters) -> Result<DescribedCluster, CommandError> {
+    let cluster = described_cluster(&file.specification).to_owned();
+    let (provider, label) = match &file.specification {
+        Specification::Local(_) => (Provider::Local, cluster.clone()),
+        Specification::Hosts(_) => (Provider::Hosts, cluster.clone()),
+        Specification::Aws(network) => (Provider::Aws, aws.dirs()?.for_network(network, name)?.label),
+    };
+    Ok(DescribedCluster { file_name: file.name(), is_empty: file.is_empty(), provider, cluster, label })
 }
 
-impl Resolver<'_> {
-    /// Resolves the cluster that a file describes. A name on the command line must refer to the same cluster.
-    fn by_file(&self, file: SpecFile) -> Result<Target, CommandError> {
-        let provider = self.provider_of_file(&file)?;
-        let cluster = described_cluster(&file.specification).to_owned();
-        // The label names the cluster's context. In AWS it may differ from the cluster's name, which is not unique.
-        let label = match &file.specification {
-            Specification::Aws(network) => self.aws_dirs()?.for_network(network, self.arguments.name)?.label,
-            Specification::Local(_) | Specification::Hosts(_) => cluster.clone(),
-        };
+/// The AWS state directories. A failure to read them affects only the commands that need them.
+struct SavedAwsClusters(Result<AwsClusterDirs, CommandError>);
 
-        let source = match self.arguments.name {
-            None => TargetSource::File,
-            Some(name) if name == cluster || name == label => TargetSource::Name,
-            Some(name) => {
-                let message = format!("{} describes cluster {label}, but the command names {name}", file.name());
-                return Err(CommandError::usage(message).hint("nothing was changed; leave out the name or the file"));
-            }
-        };
-        let request = ClusterRequest { label, file: Some(Box::new(file)), ..ClusterRequest::recorded(&cluster) };
-        Ok(Target { request, source, location: Location::Managed(provider) })
+impl SavedAwsClusters {
+    fn dirs(&self) -> Result<&AwsClusterDirs, CommandError> {
+        self.0.as_ref().map_err(CommandError::clone)
+    }
+}
+
+impl AwsLabels for SavedAwsClusters {
+    fn find_label(&self, name: &str) -> Result<Option<String>, CommandError> {
+        Ok(self.dirs()?.find_by_name(name)?.map(|entry| entry.label.clone()))
     }
 
-    fn provider_of_file(&self, file: &SpecFile) -> Result<Provider, CommandError> {
-        let provider = match file.specification {
-            Specification::Local(_) => Provider::Local,
-            Specification::Hosts(_) => Provider::Hosts,
-            Specification::Aws(_) => Provider::Aws,
-        };
-        if self.arguments.scope == ProviderScope::Only(Provider::Aws) && provider != Provider::Aws {
-            return Err(CommandError::usage(format!("{} does not describe a cluster in AWS", file.name()))
-                .hint("to create such a file: kvctl cluster init --provider aws"));
-        }
-        if self.arguments.layout.provider.is_some_and(|given| given != provider) {
-            return Err(CommandError::usage("--provider conflicts with the provider in the file")
-                .hint("remove --provider, or change `provider` in the file"));
-        }
-        Ok(provider)
-    }
-
-    /// Resolves a command without a file: by the typed name, else the selected context, else the default cluster.
-    fn by_name(&self) -> Result<Target, CommandError> {
-        let (label, source) = self.selected_label();
-        if let Some(target) = self.api_only_target(source)? {
-            return Ok(target);
-        }
-
-        let provider = match self.requested_provider() {
-            Some(provider) => provider,
-            None if source == TargetSource::Default => Provider::Local,
-            None => self.recorded_provider(label),
-        };
-        let falls_back_to_aws = provider == Provider::Local && self.arguments.scope == ProviderScope::NotLocal;
-        if provider == Provider::Aws || falls_back_to_aws {
-            return self.in_aws(label, source);
-        }
-
-        let mut request = ClusterRequest::recorded(label);
-        if self.arguments.name.is_none()
-            && let Some(context) = self.contexts.contexts.get(label)
-        {
-            // A context may have another name than its cluster.
-            request.cluster.clone_from(&context.cluster);
-        }
-        Ok(Target { request, source, location: Location::Managed(provider) })
-    }
-
-    fn selected_label(&self) -> (&str, TargetSource) {
-        let selected = self.session.settings.context.as_deref().or(self.contexts.current.as_deref());
-        match (self.arguments.name, selected) {
-            (Some(name), _) => (name, TargetSource::Name),
-            (None, Some(selected)) => (selected, TargetSource::Context),
-            (None, None) => (DEFAULT_CLUSTER, TargetSource::Default),
-        }
-    }
-
-    fn requested_provider(&self) -> Option<Provider> {
-        if let ProviderScope::Only(provider) = self.arguments.scope {
-            Some(provider)
-        } else {
-            self.arguments.layout.provider
-        }
-    }
-
-    /// Returns the selected cluster if it is known only by its API, and no requested provider overrides it.
-    fn api_only_target(&self, source: TargetSource) -> Result<Option<Target>, CommandError> {
-        let ClusterArguments { name, may_create, .. } = *self.arguments;
-        let is_overridden = match self.requested_provider() {
-            None => false,
-            // A command that creates no cluster must not be diverted to an existing local one.
-            Some(Provider::Local) => may_create,
-            Some(Provider::Hosts | Provider::Aws) => true,
-        };
-        if is_overridden {
-            return Ok(None);
-        }
-        let Some((label, context)) = self.session.api_only_among(self.contexts, name)? else { return Ok(None) };
-
-        let has_endpoint = name.is_none() && !self.session.settings.reach.endpoints.is_empty();
-        let source = if has_endpoint { TargetSource::Endpoint } else { source };
-        let location = Location::ApiOnly(Box::new(context));
-        Ok(Some(Target { request: ClusterRequest::recorded(&label), source, location }))
-    }
-
-    /// Finds a cluster in AWS. A context of another provider selects none, so the default applies.
-    fn in_aws(&self, name: &str, source: TargetSource) -> Result<Target, CommandError> {
-        let aws_dirs = self.aws_dirs()?;
-        let location = Location::Managed(Provider::Aws);
-        let known = if source == TargetSource::Default { None } else { aws_dirs.find_by_name(name)? };
-        if let Some(entry) = known {
-            let request = ClusterRequest { label: entry.label.clone(), ..ClusterRequest::recorded(name) };
-            return Ok(Target { request, source, location });
-        }
-        // A name that the user typed is kept even if it is unknown here; it never falls back to the default.
-        if source == TargetSource::Name {
-            return Ok(Target { request: ClusterRequest::recorded(name), source, location });
-        }
-
+    fn default_label(&self) -> Result<String, CommandError> {
         let default = Network::parse(NetworkSpec::default()).expect("invariant: the default network can be built");
-        let label = aws_dirs.for_network(&default, None)?.label;
-        let request = ClusterRequest { label, ..ClusterRequest::recorded(default.cluster()) };
-        Ok(Target { request, source: TargetSource::Default, location })
-    }
-
-    fn recorded_provider(&self, name: &str) -> Provider {
-        match self.contexts.contexts.get(name).map(|context| context.provider.as_str()) {
-            Some("aws") => Provider::Aws,
-            Some(hosts::PROVIDER) => Provider::Hosts,
-            Some(_) => Provider::Local,
-            None => self.provider_from_state_dir(name),
-        }
-    }
-
-    /// Infers the provider of a cluster that has no context, for example after its first `up` was interrupted.
-    fn provider_from_state_dir(&self, name: &str) -> Provider {
-        if let Ok(cluster) = name.parse::<ClusterName>() {
-            if self.session.folder(&cluster).cluster_file().exists() {
-                return Provider::Local;
-            }
-            let dir = cluster_state::cluster_dir(&self.session.settings.state_dir, &cluster);
-            if cluster_state::specification_file(&dir).exists() {
-                return Provider::Hosts;
-            }
-        }
-
-        let Ok(aws_dirs) = self.aws_dirs() else { return Provider::Local };
-        match aws_dirs.find_by_name(name) {
-            // The error means that several clusters in AWS have the name, which `in_aws` then reports.
-            Ok(Some(_)) | Err(_) => Provider::Aws,
-            Ok(None) => Provider::Local,
-        }
-    }
-
-    fn aws_dirs(&self) -> Result<AwsClusterDirs, CommandError> {
-        AwsClusterDirs::load(self.session, self.contexts)
+        Ok(self.dirs()?.for_network(&default, None)?.label)
     }
 }

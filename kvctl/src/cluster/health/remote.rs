@@ -24,7 +24,13 @@ const SECONDS_PER_DAY: i64 = 24 * 60 * 60;
 
 /// Runs `cluster status` for a cluster known only by its API.
 pub(crate) async fn status(session: &Session, context: &ClusterContext) -> Result<Exit, CommandError> {
-    let assessment = assess(session, context).await?;
+    let assessment = match health::survey(&session.client_of(context, REQUEST_TIMEOUT)?).await {
+        Ok(survey) => ClusterAssessment::from_api(&context.cluster, survey).await,
+        // A refusal of the token or of the request says nothing about the cluster's health.
+        Err(error) if error.problem().is_some_and(|problem| problem.status < 500) => return Err(error.into()),
+        Err(error) => ClusterAssessment::without_response(&context.cluster, error.to_string()).await,
+    };
+
     if session.is_machine_readable() {
         let is_formed = assessment.health().is_some_and(|health| health.epoch > 0);
         // The API says nothing about the nodes' hosts. `()` only gives the empty list a serializable type.

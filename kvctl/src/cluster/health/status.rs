@@ -160,6 +160,14 @@ impl ClusterAssessment {
         Self::new(cluster, verdict::evaluate(Ok(survey.health), &BTreeMap::new()), survey.views).await
     }
 
+    /// Assesses a cluster that is known only by its API, after every request has failed with `reason`.
+    pub(crate) async fn without_response(cluster: &str, reason: String) -> Self {
+        let expiry_advice =
+            certificates::reports_expiry(&reason).then(|| certificates::REMOTE_EXPIRY_ADVICE.to_owned());
+        let evaluation = verdict::evaluate(Err(reason), &BTreeMap::new());
+        Self { expiry_advice, ..Self::new(cluster, evaluation, Vec::new()).await }
+    }
+
     /// Builds the assessment from the first of `views`, which is the best informed. Without health, it has no rows.
     async fn new(cluster: &str, evaluation: HealthEvaluation, views: Vec<EndpointView>) -> Self {
         let mut rows = Vec::new();
@@ -247,7 +255,7 @@ impl ClusterAssessment {
     /// Prints the verdict, a line for each node, the last backup, and the conditions with their advice.
     pub(crate) fn draw(&self, session: &Session) -> Result<(), CommandError> {
         session.ui.advise(self.headline(session))?;
-        self.draw_nodes(session)
+        if self.rows.is_empty() { self.draw_advice(session) } else { self.draw_nodes(session) }
     }
 
     /// Prints a line for each node, the last backup, and the conditions with their advice.

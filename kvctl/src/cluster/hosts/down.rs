@@ -17,7 +17,7 @@ use super::up::find_ansible;
 use super::{failure, observation};
 use crate::cluster::lifecycle::down_report::{DownReport, print_report};
 use crate::cluster::options::DownOptions;
-use crate::context::Contexts;
+use crate::context::{Contexts, Provider};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::ansible::{AnsibleWorkspace, Playbook};
@@ -55,9 +55,7 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, options: &DownO
 
     if options.delete_data {
         target.dir.remove(&lock)?;
-        let mut contexts = Contexts::load(&session.settings.state_dir)?;
-        contexts.remove(cluster.as_str());
-        contexts.save(&session.settings.state_dir)?;
+        Contexts::delete_own(&session.settings.state_dir, cluster.as_str(), Provider::Hosts)?;
     }
     drop(lock);
 

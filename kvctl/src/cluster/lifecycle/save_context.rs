@@ -4,9 +4,8 @@
 
 use infra::topology::Topology;
 
-use crate::context::{ClusterContext, Contexts, REMOTE};
+use crate::context::{ClusterContext, Contexts, REMOTE, taken_name_error};
 use crate::error::CommandError;
-use crate::exit_code::Exit;
 use crate::provider::local::observe::current_endpoint;
 use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
@@ -18,13 +17,9 @@ use crate::state::{ClusterDir, secrets};
 pub(crate) fn check_writable(session: &Session, cluster: &str) -> Result<(), CommandError> {
     ClusterDir::ensure_dir(&session.settings.state_dir)?;
     let contexts = Contexts::load(&session.settings.state_dir)?;
-    if contexts.contexts.get(cluster).is_some_and(|context| context.provider == REMOTE) {
-        return Err(CommandError::new(
-            Exit::Refused,
-            format!("the context {cluster} already refers to a remote cluster"),
-        )
-        .hint("nothing was changed; choose another name, or delete that context")
-        .hint(format!("to delete it: kvctl context delete {cluster}")));
+    // The caller manages its cluster, so a remote context is never its own. Selection has checked the other providers.
+    if contexts.has_own(cluster, REMOTE) {
+        return Err(taken_name_error(cluster, REMOTE));
     }
     Ok(())
 }
@@ -32,18 +27,13 @@ pub(crate) fn check_writable(session: &Session, cluster: &str) -> Result<(), Com
 /// Saves a context and makes it current, unless `keep_context` is set. Prints a note if the current context changes.
 ///
 /// # Errors
-/// The file cannot be written.
+/// The file cannot be written, or the name belongs to a cluster of another provider.
 pub(crate) fn save(session: &Session, name: &str, context: ClusterContext) -> Result<(), CommandError> {
-    let before = Contexts::load(&session.settings.state_dir)?;
-    let mut after = before.clone();
-    after.contexts.insert(name.to_owned(), context);
-    if !session.settings.keep_context {
-        after.current = Some(name.to_owned());
-    }
-    if after != before {
-        after.save(&session.settings.state_dir)?;
-    }
-    if let Some(previous) = before.current.filter(|previous| after.current.as_ref() != Some(previous)) {
+    let replaced = Contexts::update(&session.settings.state_dir, |contexts| {
+        contexts.insert_own(name, context)?;
+        Ok(if session.settings.keep_context { None } else { contexts.current.replace(name.to_owned()) })
+    })?;
+    if let Some(previous) = replaced.filter(|previous| previous != name) {
         session.ui.note(format!("the current context is now {name}; to switch back: kvctl context use {previous}"));
     }
     Ok(())

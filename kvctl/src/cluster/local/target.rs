@@ -3,6 +3,7 @@
 //!
 //! Changes to values that are fixed once the ring is formed are refused here.
 
+use infra::network::{Network, NetworkSpec};
 use infra::spec::Specification;
 use infra::topology::{ClusterName, LocalSpec, Topology, TopologyNode};
 use serde_json::Map;
@@ -10,6 +11,7 @@ use serde_json::Map;
 use crate::cluster::layout::invalid_spec_error;
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::ring::resize::{DesiredRing, ResizePlan};
+use crate::context::DEFAULT_CLUSTER;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::platform;
@@ -110,13 +112,26 @@ pub(crate) fn load_existing(
     request: &ClusterRequest,
 ) -> Result<(ClusterDir, LocalClusterState, Topology), CommandError> {
     let dir = cluster_dir(session, request)?;
-    let cluster = dir.cluster();
-    let saved = dir.load()?.ok_or_else(|| {
-        CommandError::usage(format!("there is no cluster {cluster} in {}", session.settings.state_dir.display()))
-            .hint(format!("create it: kvctl cluster up {cluster}"))
-    })?;
+    let saved = dir.load()?.ok_or_else(|| unknown_cluster_error(session, request))?;
     let topology = parse(saved.draft.clone())?;
     Ok((dir, saved, topology))
+}
+
+/// An unknown name counts as local unless the command says otherwise, so the user may have meant another provider.
+fn unknown_cluster_error(session: &Session, request: &ClusterRequest) -> CommandError {
+    let cluster = &request.cluster;
+    let error =
+        CommandError::usage(format!("there is no cluster {cluster} in {}", session.settings.state_dir.display()));
+    if cluster == DEFAULT_CLUSTER || request.file.is_some() || request.layout.provider.is_some() {
+        return error.hint(format!("create it: kvctl cluster up {cluster}"));
+    }
+
+    if Network::parse(NetworkSpec::default()).is_ok_and(|default| default.cluster() == cluster) {
+        return error.hint(format!("to look for it in AWS: kvctl cluster status {cluster} --provider aws"));
+    }
+    error
+        .hint("if it is in AWS or on hosts, give its specification: kvctl cluster status -f FILE")
+        .hint(format!("to create a local cluster of that name: kvctl cluster up {cluster}"))
 }
 
 fn parse(draft: LocalSpec) -> Result<Topology, CommandError> {

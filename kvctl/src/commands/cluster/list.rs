@@ -2,9 +2,9 @@
 //!
 //! It inspects only local processes and files, unless `--provider aws` makes it search the account.
 
-use crate::cluster::dispatch;
 use crate::cluster::layout::Provider;
 use crate::cluster::lifecycle::listing::ListedCluster;
+use crate::cluster::{contexts, dispatch};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -40,11 +40,12 @@ pub(super) async fn run(session: &Session, list: &ClusterListArgs) -> Result<Exi
         OutputMode::Jsonl => rows.iter().try_for_each(|row| session.ui.json_line(row))?,
         OutputMode::Table => {
             let cells = |row: ListedCluster| {
-                let mark = if row.current { "*" } else { "" };
+                let mark = if row.selected { "*" } else { "" };
                 [mark.to_owned(), row.name, row.state, row.folder]
             };
             let rows: Vec<[String; 4]> = rows.into_iter().map(cells).collect();
             session.ui.line(draw_table(["", "cluster", "state", "folder"], &rows))?;
+            contexts::note_override(session)?;
         }
     }
     Ok(Exit::Ok)

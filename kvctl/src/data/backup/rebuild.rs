@@ -43,7 +43,11 @@ pub(crate) async fn run(
     let file = quote_path(Path::new(&backup.verified.location));
     session.ui.note(format!("restores {file}: {}", backup.verified.summary()));
 
-    let up_exit = Box::pin(dispatch::up(session, target, up)).await?;
+    // Without these options, a suggested `up` would leave the cluster empty.
+    let identity_flags: String = identities.iter().map(|path| [" --identity ", &quote_path(path)].concat()).collect();
+    let restore_flags = format!("--restore-from {file}{identity_flags}");
+    let up_result = Box::pin(dispatch::up(session, target, up)).await;
+    let up_exit = up_result.map_err(|error| session.ui.caller.repeat_for_up(error, &restore_flags))?;
     if up.dry_run {
         // The restore is a pending change even if `up` has none.
         return Ok(if up_exit == Exit::Ok { Exit::Findings } else { up_exit });
@@ -51,7 +55,6 @@ pub(crate) async fn run(
 
     // `up` may have switched Ctrl-C to a graceful stop, which the restore would not notice before its first write.
     session.interruption.end_at_once();
-    let identity_flags: String = identities.iter().map(|path| [" --identity ", &quote_path(path)].concat()).collect();
     let restore_exit = Box::pin(load(&restore_session, &options, backup)).await.map_err(|error| {
         error.hint(format!("the cluster is up; to load the backup: kvctl restore {file}{identity_flags}"))
     })?;

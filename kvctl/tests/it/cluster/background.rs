@@ -40,6 +40,8 @@ impl BackgroundKvctl {
         let deadline = clock::monotonic_now() + self.timeout;
         loop {
             if let Some(status) = self.child.try_wait().expect("a child") {
+                let output = fs::read(&self.log).expect("readable");
+                crate::printed_commands::assert_valid(&String::from_utf8_lossy(&output));
                 return status;
             }
             assert!(clock::monotonic_now() < deadline, "kvctl does not end: {}", self.output());

@@ -98,7 +98,10 @@ impl LocalTestCluster {
         let output = self.command(line).output().expect("kvctl runs");
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "kvctl {line}: {}\n{error}", output.status);
-        String::from_utf8(output.stdout).expect("text")
+        let stdout = String::from_utf8(output.stdout).expect("text");
+        crate::printed_commands::assert_valid(&stdout);
+        crate::printed_commands::assert_valid(&error);
+        stdout
     }
 
     /// Runs the first command that `reported` suggests after `label`, asserts success, and returns its output.

@@ -25,6 +25,7 @@ mod monitoring;
 mod multiple_clusters;
 mod operations;
 mod page;
+mod pasted_commands;
 mod reclaim;
 mod recover;
 mod remote_context;

@@ -88,6 +88,26 @@ fn the_default_cluster_needs_no_name_unless_it_would_replace_a_deleted_one() {
 }
 
 #[test]
+fn a_local_cluster_leaves_the_context_of_its_namesake_alone() {
+    let local = LocalTestCluster::new();
+    let one_node = || format!("--provider local --zones a --replicas 1 --accept-zone-outage {}", port_options());
+    local.succeeds(&format!("cluster up prod {}", one_node()));
+    // Release 0.6.0 let a cluster on hosts take the context of a local one.
+    let file = local.path("state/contexts.json");
+    let taken = fs::read_to_string(&file).expect("readable").replace(r#""local""#, r#""hosts""#);
+    fs::write(&file, &taken).expect("written");
+
+    assert!(local.exits(13, "cluster up prod --provider local").contains("already refers to a cluster on hosts"));
+    let stopped = local.exits(0, "cluster down --provider local");
+    assert!(stopped.contains("kvctl cluster up prod --provider local"), "{stopped}");
+    local.succeeds("cluster down prod --provider local --delete-data --yes");
+    assert_eq!(fs::read_to_string(&file).expect("readable"), taken);
+
+    assert!(local.succeeds(&format!("cluster up {}", one_node())).contains("Cluster local is up"));
+    assert_eq!(local.json(0, "context show prod")["provider"], "hosts");
+}
+
+#[test]
 fn the_restore_runbook_leaves_a_second_cluster_alone() {
     let local = LocalTestCluster::started();
     local.succeeds("-q kv put owner local");

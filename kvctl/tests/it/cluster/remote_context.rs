@@ -3,6 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use serde_json::Value;
+
 use super::local::{LocalTestCluster, eventually};
 use crate::command::TestHome;
 
@@ -65,6 +67,48 @@ fn remote_context_supports_only_api_commands() {
     );
     assert_exit_code(&home, 0, "context delete prod");
     assert_eq!(local.pids().len(), 2);
+}
+
+#[test]
+fn status_has_a_verdict_when_no_node_responds() {
+    let local = LocalTestCluster::started();
+    let (home, flags) = remote_home(&local);
+    assert_exit_code(&home, 0, &format!("context add prod {flags}"));
+    fs::write(home.path().join("token"), "kv_r_wrong").expect("written");
+    assert_exit_code(&home, 15, "cluster status");
+
+    local.succeeds("cluster down");
+    let reported = assert_exit_code(&home, 11, "cluster status");
+    assert!(reported.starts_with("UNAVAILABLE  prod: "), "{reported}");
+    let status: Value = serde_json::from_str(&home.run("cluster status -o json").stdout).expect("a document");
+    assert!(status["verdict"] == "unavailable" && status["certain"] == false, "{status}");
+}
+
+#[test]
+fn listings_mark_the_cluster_that_commands_use() {
+    let home = TestHome::new();
+    for name in ["one", "two"] {
+        let flags = format!("--endpoint https://{name}.invalid --ca-file ca.pem --token-file token --unchecked");
+        assert_exit_code(&home, 0, &format!("context add {name} {flags}"));
+    }
+
+    for list in ["context list", "cluster list"] {
+        for (variable, selected) in [
+            (("KVCTL_CONTEXT", ""), [false, true]),
+            (("KVCTL_CONTEXT", "one"), [true, false]),
+            (("KVCTL_CONTEXT", "typo"), [false, false]),
+            (("KVCTL_ENDPOINT", "https://three.invalid"), [false, false]),
+        ] {
+            let table = home.run_with(list, &[variable]);
+            assert!(table.stdout.lines().skip(1).map(|row| row.contains('*')).eq(selected), "{table}");
+            assert_eq!(table.stderr.contains("overrides the current context"), !selected[1], "{table}");
+
+            let json = home.run_with(&format!("{list} -o json"), &[variable]).stdout;
+            let rows: [Value; 2] = serde_json::from_str(&json).expect("two rows");
+            assert_eq!(rows.each_ref().map(|row| row["selected"] == true), selected, "{json}");
+            assert_eq!(rows.each_ref().map(|row| row["current"] == true), [false, true], "{json}");
+        }
+    }
 }
 
 #[test]

@@ -50,11 +50,12 @@ fn verify_fits_one_screen_and_verbose_has_all_that_a_pipe_gets() {
         insta::assert_snapshot!(format!("verify_plan_{columns}"), screen);
     }
 
-    let sorted_words = |text: &str| {
-        let mut words: Vec<String> = text.split_whitespace().filter(|word| *word != "\\").map(str::to_owned).collect();
-        words.sort_unstable();
-        words
-    };
+    // The terminal may break a line with a command inside a word.
     let verbose = TerminalRun::start(&home.command(&format!("{VERIFY} --verbose --quiet")), 80).exits(10);
-    assert_eq!(sorted_words(&verbose), sorted_words(&home.run(VERIFY).stdout));
+    let shown: String = verbose.split_whitespace().collect();
+    let piped = home.run(VERIFY).stdout;
+    for word in piped.split_whitespace() {
+        assert!(shown.contains(word), "{word}: {verbose}");
+    }
+    assert_eq!(shown.len(), piped.split_whitespace().map(str::len).sum::<usize>(), "{verbose}");
 }

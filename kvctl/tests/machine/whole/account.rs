@@ -161,6 +161,7 @@ impl EmulatedAccount {
             clock::pause_thread(TICK);
         };
         let run = OperatorRun { exit: status.code(), output: std::fs::read_to_string(path).expect("its output") };
+        crate::printed_commands::assert_valid(&run.output);
         let denied = self.hypervisor.world().denied;
         assert_eq!(run.exit, Some(exit), "{}\ndenied: {denied:?}{}", run.output, self.hypervisor.logs());
         run

@@ -15,7 +15,7 @@ const KVCTL: ImportRules = &[
     ("platform", &["error"]),
     ("interruption", &["error", "exit_code"]),
     ("state", &["error", "exit_code"]),
-    ("context", &["error", "state"]),
+    ("context", &["error", "exit_code", "state"]),
     ("advice", &["compat", "context", "error", "shell"]),
     ("settings", &["advice", "context", "error", "units"]),
     ("ui", &["advice", "error", "exit_code", "interruption", "settings"]),

@@ -107,14 +107,14 @@ impl LocalUpRun<'_> {
 
     /// Updates the cluster's context, if it has one, with the current API endpoints.
     fn update_context(&self) -> Result<(), CommandError> {
-        let state_dir = &self.session.settings.state_dir;
-        let mut contexts = Contexts::load(state_dir)?;
+        let name = self.target.dir.cluster().as_str();
         let current = save_context::local_context(&self.target.dir, &self.target.topology);
-        match contexts.contexts.get_mut(self.target.dir.cluster().as_str()) {
-            Some(saved) if *saved != current => *saved = current,
-            _ => return Ok(()),
-        }
-        contexts.save(state_dir)
+        Contexts::update(&self.session.settings.state_dir, |contexts| {
+            if contexts.has_own(name, &current.provider) {
+                contexts.insert_own(name, current)?;
+            }
+            Ok(())
+        })
     }
 }
 
