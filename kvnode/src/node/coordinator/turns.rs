@@ -81,10 +81,10 @@ impl<T> Default for TurnQueue<T> {
 impl<T> TurnQueue<T> {
     /// Adds work, and returns false instead if the queue is full or too long for its deadline.
     pub(super) fn push(&mut self, new: Waiting<T>) -> bool {
-        let duration = self.turn_duration();
-        let can_predict = self.durations.len() == MEASURED_TURNS;
-        let expected_start = || new.since + duration * self.turns_before(new.kind);
-        let would_miss_deadline = can_predict && !new.can_finish(expected_start(), duration);
+        let would_miss_deadline = self.turn_duration().is_some_and(|duration| {
+            let expected_start = new.since + duration * self.turns_before(new.kind);
+            !new.can_finish(expected_start, duration)
+        });
         if would_miss_deadline || self.waiting.len() >= MAX_WAITING {
             return false;
         }
@@ -104,8 +104,9 @@ impl<T> TurnQueue<T> {
         u32::try_from(turns).unwrap_or(u32::MAX)
     }
 
-    fn turn_duration(&self) -> Duration {
-        self.durations.iter().min().copied().unwrap_or_default()
+    /// Predicts the duration of a turn; `None` while too few were measured to distinguish a stall from a slow disk.
+    fn turn_duration(&self) -> Option<Duration> {
+        if self.durations.len() < MEASURED_TURNS { None } else { self.durations.iter().min().copied() }
     }
 
     /// Records how long a turn with a vote has taken.
@@ -123,7 +124,7 @@ impl<T> TurnQueue<T> {
 
     /// Takes the oldest work that can still finish, and all that can share its turn. Late work goes to `refuse`.
     pub(super) fn next_turn(&mut self, now: Instant, mut refuse: impl FnMut(T)) -> Option<Turn<T>> {
-        let duration = self.turn_duration();
+        let duration = self.turn_duration().unwrap_or_default();
         let first = loop {
             let oldest = self.waiting.pop_front()?;
             if oldest.can_finish(now, duration) {
@@ -193,6 +194,23 @@ mod tests {
         assert_eq!(admitted(Racing, &[400; 3]), MAX_WAITING);
         assert_eq!(admitted(Single, &[1, 1, 900]), MAX_WAITING, "one stall");
         assert_eq!(admitted(Single, &[900]), MAX_WAITING, "a stall of the first turn");
+    }
+
+    #[test]
+    fn one_stall_refuses_no_waiting_work() {
+        let stall = Duration::from_millis(1300);
+        for kind in [Single, Racing, Updates, Deletes, Creates] {
+            for fast_turns in 0..=MEASURED_TURNS {
+                let now = clock::monotonic_now();
+                let mut queue = TurnQueue::default();
+                (0..fast_turns).for_each(|_| queue.record_turn(Duration::from_millis(5)));
+                assert!((0..7).all(|number| queue.push(waiting(number, kind, now))));
+                queue.record_turn(stall);
+
+                let started = std::iter::from_fn(|| queue.next_turn(now + stall, drop)).flat_map(|turn| turn.work);
+                assert_eq!(started.count(), 7, "{kind:?} after {fast_turns} fast turns");
+            }
+        }
     }
 
     #[test]
