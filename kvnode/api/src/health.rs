@@ -71,12 +71,14 @@ pub fn assess_with_failures(
 
     // Failing requests get a condition only if neither a lost quorum nor an unreachable node explains them.
     let request_failures = failures::request_conditions(facts, failures);
-    let has_failing_requests = !request_failures.is_empty();
+    let missing_results = failures::missing_results_condition(facts, failures);
+    let has_failing_requests = !request_failures.is_empty() || missing_results.is_some();
     let has_write_quorums = availability.unwritable == 0;
     let unexplained_failures =
         if has_write_quorums { without_repeats(request_failures, &conditions) } else { Vec::new() };
     conditions.extend_from_slice(&unexplained_failures);
 
+    conditions.extend(missing_results);
     conditions.extend(work::conditions(facts));
     conditions.extend(failures::gc_condition(facts, failures));
     conditions.extend(zones::shared_zone_condition(facts));

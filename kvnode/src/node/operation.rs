@@ -62,6 +62,11 @@ pub enum ConditionalResult {
     /// The idempotency key belongs to a different request.
     #[doc(hidden)]
     KeyReused,
+    /// An earlier attempt may have been applied, but its result is gone.
+    #[doc(hidden)]
+    Forgotten {
+        epoch: EpochNumber,
+    },
 }
 
 /// An operation of a batch that can share messages with the others.

@@ -156,6 +156,8 @@ pub enum Safeguard {
     SlowCommitsFail,
     /// Health counts the results of conditional writes and updates, and not only those of plain writes.
     VotedWritesCount,
+    /// A proposal evicts recent results only once they are cached.
+    CachedBeforeEviction,
 }
 
 impl Safeguard {

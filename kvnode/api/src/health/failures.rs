@@ -1,7 +1,8 @@
 //! The conditions of nodes whose work keeps failing, with the last error as their cause.
 //!
 //! Released clients match on `ConditionKind`, so these conditions use existing kinds: `store_failing` for a store that
-//! takes no writes, `node_unreachable` for a node through which requests fail, and `other` for GC that falls behind.
+//! takes no writes, `node_unreachable` for a node through which requests fail, and `other` for GC that falls behind
+//! and for gaps in the result caches.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -27,6 +28,19 @@ pub struct WorkFailures {
 }
 
 impl WorkFailures {
+    /// The error in `requests` if only writes to keys with a gap in the result caches fail. Peers compare this text, so
+    /// it must not change.
+    pub const RESULTS_MISSING: &str = "the replicas have lost recent results of a busy key";
+
+    fn lacks_results(&self) -> bool {
+        self.requests.as_deref() == Some(Self::RESULTS_MISSING)
+    }
+
+    /// Returns the last error of requests, unless it concerns only some keys.
+    fn request_error(&self) -> Option<&str> {
+        if self.lacks_results() { None } else { self.requests.as_deref() }
+    }
+
     /// Whether the node's store takes no writes.
     #[must_use]
     pub fn refuses_writes(&self) -> bool {
@@ -82,7 +96,7 @@ pub(super) fn store_conditions(facts: &Facts, failures: &FailuresById) -> Vec<Co
 pub(super) fn request_conditions(facts: &Facts, failures: &FailuresById) -> Vec<Condition> {
     let condition = |(member, failures): (&Member, &WorkFailures)| {
         let name = &member.name;
-        let last_error = failures.requests.clone()?;
+        let last_error = failures.request_error()?.to_owned();
         let summary = format!("requests through {name} fail");
         let action =
             format!("check the log, the load and the limits of {name}, and that large packets reach its peers");
@@ -105,9 +119,22 @@ pub(super) fn gc_condition(facts: &Facts, failures: &FailuresById) -> Option<Con
     Some(facts.warning(ConditionKind::Other, None, (summary, cause), advice(action, &["kvctl compact"])))
 }
 
+/// Returns one warning if any node keeps refusing writes for a gap in the result caches. No node is at fault.
+pub(super) fn missing_results_condition(facts: &Facts, failures: &FailuresById) -> Option<Condition> {
+    let names = format_names(reporting(facts, failures).filter(|(_, it)| it.lacks_results()).map(|(member, _)| member));
+    if names.is_empty() {
+        return None;
+    }
+
+    let summary = format!("some writes with an idempotency key are refused through {names}");
+    let cause = WorkFailures::RESULTS_MISSING.to_owned();
+    let action = "after a crash, wait 75 s; otherwise send version 7 UUIDs in Idempotency-Key, or lower the write rate";
+    Some(facts.warning(ConditionKind::Other, None, (summary, cause), advice(action, &[])))
+}
+
 /// Whether requests fail through every ring member that serves.
 pub(super) fn lock_out_clients(facts: &Facts, failures: &FailuresById) -> bool {
     let mut serving = facts.members.iter().filter(|member| member.in_ring() && member.serves()).peekable();
-    let is_failing = |member: &Member| failures.get(&member.id).is_some_and(|it| it.requests.is_some());
+    let is_failing = |member: &Member| failures.get(&member.id).is_some_and(|it| it.request_error().is_some());
     serving.peek().is_some() && serving.all(is_failing)
 }

@@ -153,6 +153,16 @@ fn gc_that_falls_behind_degrades_the_cluster_but_no_node() {
 }
 
 #[test]
+fn missing_results_degrade_the_cluster_but_no_node() {
+    let missing = WorkFailures { requests: Some(WorkFailures::RESULTS_MISSING.to_owned()), ..WorkFailures::default() };
+    assert_eq!(
+        describe_failures(&three_node_facts(|_| {}), &["a1", "b1", "c1"], &missing),
+        "Degraded, alive: some writes with an idempotency key are refused through a1, b1 and c1; every partition has a \
+         quorum of running replicas [other: the replicas have lost recent results of a busy key]"
+    );
+}
+
+#[test]
 fn failing_requests_are_named_unless_a_known_cause_explains_them() {
     let up = three_node_facts(|_| {});
     let requests = WorkFailures { requests: Some("odd error".to_owned()), ..WorkFailures::default() };

@@ -7,9 +7,10 @@
 //! The caller supplies time and randomness.
 //!
 //! `batch` proposes updates instead of one write, and `shortcut` leaves out the prepare.
-//! `results` recognizes retries.
+//! `results` recognizes retries, and `eviction` keeps the results that they need.
 
 mod batch;
+mod eviction;
 mod results;
 mod shortcut;
 
@@ -172,6 +173,8 @@ pub struct Cas {
     evicted_results: Option<EvictedResults>,
     /// The results that the last proposal evicted from the history, once that proposal is chosen.
     results_to_cache: Option<EvictedResults>,
+    /// The serials in this node's cache; `None` if the caller keeps no cache.
+    cache_coverage: Option<CachedResults>,
     recalled: CachedResults,
     /// The result of an earlier attempt, which holds once the current proposal is chosen.
     replayed: Option<UpdateResult>,
@@ -221,6 +224,7 @@ impl Cas {
             expects_match: false,
             evicted_results: None,
             results_to_cache: None,
+            cache_coverage: None,
             recalled: CachedResults::default(),
             replayed: None,
             confirmed_seconds: None,
@@ -291,6 +295,10 @@ impl Cas {
             && let Some(step) = self.recover_from_old_read(version, &latest)
         {
             return step;
+        }
+
+        if let Some(vote) = self.cache_before_evicting(&latest, now_micros) {
+            return vote;
         }
 
         if self.batch.is_some() {
@@ -384,10 +392,12 @@ impl Cas {
         }
 
         let earlier = self.earlier_attempts(&latest);
+        let must_read = self.batch.is_some() || self.uncached_results(&latest, now_micros).is_some();
         self.latest = Some(latest);
         // The read step also fetches the value for a batch, and any results that only the replicas' caches have.
+        // Results that the caches lack are sent to them after that step.
         let needs_cached_results = || self.sought(now_micros).is_some();
-        if self.batch.is_some() || needs_cached_results() {
+        if must_read || needs_cached_results() {
             return CasStep::Read;
         }
 

@@ -103,6 +103,11 @@ pub(super) fn proposal_time_micros(proposal: &Proposal) -> u64 {
     proposal.decided.first().filter(|head| head.id == MAGIC).map_or(0, |head| head.stamp.time)
 }
 
+/// Returns the id of a proposal's history without decoding it, or `None` if it has no history.
+pub(super) fn lineage_of(proposal: &Proposal) -> Option<u64> {
+    proposal.decided.first().filter(|head| head.id == MAGIC).map(|head| head.stamp.writer)
+}
+
 impl UpdateHistory {
     /// Returns the history of a proposal, for a caller that adds no entries and so needs no id for a new history.
     pub(super) fn existing_in(proposal: &Proposal) -> Self {
@@ -287,8 +292,8 @@ impl UpdateHistory {
 
         let evict_count = self.eviction_count(now_seconds);
         if evict_count == 0 {
-            // The proposer that evicts entries may stall before it sends them to the caches. So they are sent early,
-            // once two more proposals of this size would overflow the history.
+            // Entries are sent early, once two more proposals of this size would overflow the history. That saves the
+            // proposer that evicts them a vote; see `cas::eviction`.
             let growth = self.entries.len() - count_before;
             let is_nearly_full = self.entries.len() + 2 * growth > MAX_HISTORY_ENTRIES;
             return is_nearly_full.then(|| self.snapshot_for_caches());
@@ -300,6 +305,23 @@ impl UpdateHistory {
         debug_assert!(self.entries.len() <= MAX_HISTORY_ENTRIES, "the history must fit into a proposal");
         self.advance_window(now_seconds);
         if self.recently_evicted().is_some() { Some(snapshot) } else { None }
+    }
+
+    /// Returns the range `(from, to]` of serials that new results in these slots could evict while a retry may still need
+    /// them.
+    pub(super) fn recent_serials_evicted_by(&self, slots: &[u128], now: u32) -> Option<(u64, u64)> {
+        if self.entries.len() + slots.len() <= MAX_HISTORY_ENTRIES {
+            return None;
+        }
+
+        let mut after = self.clone();
+        after.entries.retain(|entry| !slots.contains(&entry.name.slot));
+        let room = MAX_HISTORY_ENTRIES.saturating_sub(slots.len());
+        after.evict_oldest(after.entries.len().saturating_sub(room));
+        after.advance_window(now);
+
+        let from = after.stale_serial.max(self.evicted_serial);
+        (from < after.evicted_serial).then_some((from, after.evicted_serial))
     }
 
     /// Counts the leading entries that are too old to keep, or that exceed the limit.

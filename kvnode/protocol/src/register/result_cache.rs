@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::{Buf as _, BufMut as _};
 
 use super::acceptor::Proposal;
-use super::history::{EvictedResults, HistoryEntry, UpdateHistory};
+use super::history::{EvictedResults, HistoryEntry, UpdateHistory, lineage_of};
 
 /// The time span of one cache generation. Entries are dropped a generation at a time.
 const GENERATION_DURATION: Duration = Duration::from_secs(15);
@@ -22,6 +22,11 @@ const CACHE_RETENTION: Duration = Duration::from_secs(105);
 const GENERATION_ENTRIES: usize = 50_000;
 /// Bounds the cache's memory, at 600 000 results.
 const MAX_GENERATIONS: usize = 12;
+/// A generation stores a key's report whole, with its mark, if the last such report is this far back in time, generations
+/// or serials. The cache then has a mark for the oldest issue time that a node accepts, and keeps some when it overflows.
+const MARK_INTERVAL: Duration = Duration::from_secs(40);
+const MARK_INTERVAL_GENERATIONS: usize = MAX_GENERATIONS / 2;
+const MARK_INTERVAL_SERIALS: u64 = 1000;
 /// Encodes a range whose mark is unknown.
 const UNKNOWN_MARK: u32 = u32::MAX;
 
@@ -114,25 +119,23 @@ impl CacheGeneration {
         Some(EvictedResults { lineage, covers, entries, mark: first.mark })
     }
 
-    /// Records that this generation covers the serials of `evicted`. Returns the serial after which entries are new.
-    fn extend_coverage(&mut self, evicted: &EvictedResults) -> u64 {
-        let ranges = self.covered.entry(evicted.lineage).or_default();
-        let (from, to) = evicted.covers;
+    /// Records that this generation covers a range. Returns the serial after which entries are new.
+    fn extend_coverage(&mut self, lineage: u64, range: CoveredRange) -> u64 {
+        let ranges = self.covered.entry(lineage).or_default();
 
-        // A key's successive reports overlap, so they usually extend its last range. A proposer of release 0.3.0 sends
-        // no mark, so its reports get ranges of their own.
+        // A key's successive reports usually extend its last range. A mark needs a range of its own.
         if let Some(last) = ranges.last_mut()
-            && (last.from..=last.to).contains(&from)
-            && last.mark.is_some() == evicted.mark.is_some()
+            && (last.from..=last.to).contains(&range.from)
+            && range.mark.is_none()
         {
             let already_cached_to = last.to;
-            last.to = already_cached_to.max(to);
+            last.to = already_cached_to.max(range.to);
             return already_cached_to;
         }
 
-        ranges.push(CoveredRange { from, to, mark: evicted.mark });
+        ranges.push(range);
         self.size += 1;
-        from
+        range.from
     }
 }
 
@@ -155,12 +158,40 @@ impl RecentResults {
         }
     }
 
+    /// Returns the serial up to which the recent generations cover a report, without a gap since a mark.
+    fn recently_cached_to(&self, report: &EvictedResults) -> Option<u64> {
+        let newest = self.generations.back()?;
+        let older_count = self.generations.len().saturating_sub(MARK_INTERVAL_GENERATIONS);
+        let recent = self.generations.iter().skip(older_count).filter(|it| newest.began < it.began + MARK_INTERVAL);
+
+        let (from, _) = report.covers;
+        let is_first_in_generation = !newest.covered.contains_key(&report.lineage);
+        let oldest_mark = if is_first_in_generation { from.saturating_sub(MARK_INTERVAL_SERIALS) } else { 0 };
+
+        let mut reached = None;
+        for range in recent.filter_map(|generation| generation.covered.get(&report.lineage)).flatten() {
+            let starts_at_mark = range.mark.is_some() && (oldest_mark..=from).contains(&range.from);
+            if starts_at_mark || reached.is_some_and(|serial| range.from <= serial) {
+                reached = reached.max(Some(range.to));
+            }
+        }
+        reached.filter(|serial| from <= *serial)
+    }
+
     /// Caches the entries of a chosen proposal. `now` is monotonic time.
     pub fn learn(&mut self, evicted: &EvictedResults, now: Duration) {
         self.rotate_generations(now);
 
+        // Each report repeats the key's whole history. If every generation stored that, a few hundred busy keys would
+        // fill one with a single write each.
+        let (from, to) = evicted.covers;
+        let range = match self.recently_cached_to(evicted) {
+            Some(cached_to) => CoveredRange { from: cached_to, to: to.max(cached_to), mark: None },
+            None => CoveredRange { from, to, mark: evicted.mark },
+        };
+
         let Some(generation) = self.generations.back_mut() else { return };
-        let already_cached_to = generation.extend_coverage(evicted);
+        let already_cached_to = generation.extend_coverage(evicted.lineage, range);
         for entry in evicted.entries.iter().filter(|entry| entry.serial > already_cached_to) {
             // The requests of a client session share a slot, which keeps only the latest result.
             let kept = generation.entries.entry((evicted.lineage, entry.name.slot)).or_insert(*entry);
@@ -185,6 +216,14 @@ impl RecentResults {
             });
         }
         recalled
+    }
+
+    /// Returns the serials that this cache covers of the key with this proposal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn coverage(&self, proposal: &Proposal) -> CachedResults {
+        let Some(lineage) = lineage_of(proposal) else { return CachedResults::default() };
+        self.recall(&ResultQuery { lineage, range: (0, 0), slots: Vec::new() })
     }
 
     /// Returns the cached results of the key with this proposal, for a node that becomes its replica.
@@ -280,10 +319,81 @@ mod tests {
         EvictedResults { lineage, covers: (from, to), entries: entries.collect(), mark: u32::try_from(from).ok() }
     }
 
+    /// For how many seconds back the cache can recognize the retries of a key, at worst.
+    #[derive(Debug)]
+    struct Reach {
+        without_issue_time: u64,
+        with_issue_time: u64,
+    }
+
+    /// Reports `batches` proposals of `size` results per second for each key, for over two minutes.
+    fn reach_under_load(keys: u64, batches: u64, size: u64) -> Reach {
+        let rate = batches * size;
+        let mut cache = RecentResults::default();
+        let mut worst = Reach { without_issue_time: u64::MAX, with_issue_time: u64::MAX };
+        for second in 0..130 {
+            for from in (0..batches).map(|batch| second * rate + batch * size) {
+                let mut report = results(0, from, from + 72 + size);
+                for lineage in 0..keys {
+                    report.lineage = lineage;
+                    cache.learn(&report, Duration::from_secs(second));
+                }
+            }
+            if second < 80 {
+                continue;
+            }
+
+            let last = (second + 1) * rate + 72;
+            let cached = cache.recall(&ResultQuery { lineage: 0, range: (0, last), slots: Vec::new() });
+            let reach = |from: u64| if cached.covers((from, last)) { (last - from) / rate } else { 0 };
+            let of_ranges = cached.covered.iter().map(|(from, _)| reach(*from)).max();
+            let of_marks = cached.marks.iter().map(|(from, _)| reach(*from)).max();
+            worst.without_issue_time = worst.without_issue_time.min(of_ranges.unwrap_or(0));
+            worst.with_issue_time = worst.with_issue_time.min(of_marks.unwrap_or(0));
+        }
+        worst
+    }
+
+    #[test]
+    fn cache_holds_the_retry_window_of_many_busy_keys() {
+        for reach in [reach_under_load(1, 10, 10), reach_under_load(1500, 2, 1)] {
+            assert!(reach.without_issue_time > 76 && reach.with_issue_time > 50, "{reach:?}");
+        }
+    }
+
+    #[test]
+    fn high_rate_overflows_the_cache_but_spares_recent_issue_times() {
+        let below_limit = reach_under_load(1, 140, 50);
+        assert!(below_limit.without_issue_time > 76 && below_limit.with_issue_time > 50, "{below_limit:?}");
+        let above_limit = reach_under_load(1, 200, 50);
+        assert!(above_limit.without_issue_time <= 60 && above_limit.with_issue_time > 50, "{above_limit:?}");
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn covered_serials_have_their_entries_and_marks(
+            reports in proptest::collection::vec((0..60u64, 1..30u64, 0..25u64), 1..30),
+        ) {
+            let mut cache = RecentResults::default();
+            let mut now = Duration::ZERO;
+            for (from, count, pause) in reports {
+                now += Duration::from_secs(pause);
+                cache.learn(&results(7, from, from + count), now);
+
+                let cached = cache.recall(&ResultQuery { lineage: 7, range: (0, 90), slots: (1..=90).collect() });
+                assert!(cached.covers((from, from + count)));
+                assert!(cached.marks.iter().all(|(serial, mark)| *serial == u64::from(*mark)));
+                for serial in 1..=90 {
+                    assert_eq!(cached.covers((serial - 1, serial)), cached.find(serial.into()).is_some());
+                }
+            }
+        }
+    }
+
     #[test]
     fn exported_results_cover_no_gap_and_no_other_key() {
         let mut source = RecentResults::default();
-        let learned = [(7, 10, 20, 0), (7, 0, 12, 1), (8, 20, 30, 1), (7, 25, 30, 2), (7, 30, 40, 20)];
+        let learned = [(7, 10, 20, 0), (7, 0, 12, 1), (8, 20, 30, 1), (7, 25, 30, 2), (7, 30, 40, 50)];
         for (lineage, from, to, seconds) in learned {
             source.learn(&results(lineage, from, to), Duration::from_secs(seconds));
         }

@@ -179,6 +179,11 @@ pub(super) fn max_collected_issue_time(floor: GcHorizon, confirmed_now: Option<u
 }
 
 impl UpdateResult {
+    /// The verdict for a request without an issue time, if recent results of its key are in no cache. The client is not
+    /// at fault. Release 0.6.0 reports it like any unknown outcome.
+    #[doc(hidden)]
+    pub const RESULTS_MISSING: Self = Self { number: -2, ..Self::of(UpdateStatus::Forgotten, Stamp::ZERO) };
+
     /// Returns the verdict for a request that was issued at or below the mark, and that this proposer never proposed.
     pub(super) fn below_mark(mark: u32) -> Self {
         Self { number: i64::from(mark) + 1, ..Self::of(UpdateStatus::Forgotten, Stamp::ZERO) }

@@ -173,7 +173,7 @@ impl<'a> PendingWrite<'a> {
         self.conclude(request.send(self.sim, node).await)
     }
 
-    fn request(&self, consistency: &str, etag: Option<&str>) -> SimRequest {
+    pub(crate) fn request(&self, consistency: &str, etag: Option<&str>) -> SimRequest {
         let RecordedWrite { key, is_delete, condition, ttl, .. } = self.history_entry();
         let value = self.value;
         let ttl_text = ttl.map(|ttl| format!("&ttl={}s", ttl.as_secs())).unwrap_or_default();
@@ -187,7 +187,7 @@ impl<'a> PendingWrite<'a> {
         }
     }
 
-    fn conclude(&self, result: Result<SimResponse, SendFailure>) -> WriteOutcome {
+    pub(crate) fn conclude(&self, result: Result<SimResponse, SendFailure>) -> WriteOutcome {
         self.finish(match result {
             Ok(response) => self.interpret_response(response.status, response.header("etag"), response.json()),
             Err(SendFailure::NotSent) => WriteOutcome::NotApplied,

@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::clients::{self, COLD_KEYS};
 use crate::plan::{NODE_NAMES, ScenarioStep};
 use crate::run::{Sim, sleep_millis};
-use crate::{churn, health, nodes, operator, recovery};
+use crate::{churn, crowd, health, nodes, operator, recovery};
 
 impl ScenarioStep {
     /// Whether requests may fail from this step on, although they would have succeeded just before it.
@@ -64,10 +64,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
         }
         ResetConnections(index) => net::reset_connections(node(index).host),
         Lossy(index) => net::set_lossy_host(node(index).host, 20),
-        WatchAt(index) => {
-            sim.watched_node.set(Some(index));
-            net::reset_connections(Host::OUTSIDE);
-        }
+        WatchAt(index) => move_watchers(sim, index),
         Heal => {
             sim.watched_node.set(None);
             net::heal();
@@ -95,6 +92,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
         RaceCold => race_for_cold_keys(sim).await,
         Churn(index) => churn::create_garbage(sim, index).await,
         Flood => clients::evict_stored_results(sim).await,
+        Crowd { node, seconds } => crowd::start(sim, node, Duration::from_secs(seconds)),
         DeleteMany(index) => clients::delete_many(sim, index).await,
         DeleteCold(index) => clients::delete_batch(sim, index, &COLD_KEYS).await,
     }
@@ -120,6 +118,11 @@ async fn expect_promptness(sim: &Sim) {
 
 async fn race_for_cold_keys(sim: &Rc<Sim>) {
     join_all((0..sim.plan.hosts).map(|index| clients::compare_and_swap_all(sim, index, &COLD_KEYS))).await;
+}
+
+fn move_watchers(sim: &Sim, index: usize) {
+    sim.watched_node.set(Some(index));
+    net::reset_connections(Host::OUTSIDE);
 }
 
 fn cut_power(sim: &Rc<Sim>, index: usize) {

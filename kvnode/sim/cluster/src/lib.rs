@@ -1,8 +1,8 @@
 //! Runs clusters of the real daemon in the simulated world, under faults that a seed decides.
 //!
 //! `plan` draws a scenario, and `run` executes it: `nodes` starts the processes, `faults` carries out the steps, and
-//! `clients` and `watchers` use the REST API through `http`. `history` and `linearizable` check what they saw,
-//! `stores` what the disks hold, and `recovery` and `full_disks` that the cluster works after the faults.
+//! `clients`, `crowd` and `watchers` use the REST API through `http`. `history` and `linearizable` check what they saw,
+//! `stores` what the disks hold, and `recovery`, `new_writes` and `full_disks` that the cluster works after the faults.
 //! `retries` repeats requests as the shipped clients do, and `promptness` bounds their waits.
 //! `health` checks the verdict against the faults, and `failing_nodes` against what the clients saw.
 //! `scale` measures large clusters. `docs/internals/simulator.md` says how to use it.
@@ -11,6 +11,7 @@ mod ambush;
 mod churn;
 mod cli;
 mod clients;
+mod crowd;
 mod failing_nodes;
 mod faults;
 mod full_disks;
@@ -18,6 +19,7 @@ mod health;
 mod history;
 mod http;
 mod linearizable;
+mod new_writes;
 mod nodes;
 mod operator;
 mod plan;

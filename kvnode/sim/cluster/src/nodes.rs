@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::{LazyLock, Mutex};
+use std::time::Duration;
 
 use certificates::{CertificateAuthority, CertificateWithKey, DEFAULT_CA_VALIDITY, NodeCertificateRequest};
 use clap::Parser as _;
@@ -17,6 +18,7 @@ use config::raw::RawSettings;
 use kvsim_daemon::Error;
 use kvsim_world::disk::{self, Fault};
 use kvsim_world::host::Host;
+use kvsim_world::time::{self, Instant};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use tempfile::TempDir;
@@ -58,6 +60,15 @@ pub(crate) struct SimNode {
     pub(crate) is_damaged: Cell<bool>,
     /// Whether the data directory was deleted under the running process.
     pub(crate) has_deleted_files: Cell<bool>,
+    last_crash: Cell<LastCrash>,
+}
+
+/// The last time that a process was killed or stopped with an error.
+#[derive(Clone, Copy)]
+enum LastCrash {
+    Never,
+    StillDown,
+    RestartedAt(Instant),
 }
 
 #[derive(Default)]
@@ -81,7 +92,18 @@ impl SimNodes {
             disk::set_reserve_file(hosts[index], config.data_dir.join("reserve"));
             let host = hosts[index];
             let has_deleted_files = Cell::new(false);
-            SimNode { host, config, is_running, is_enabled, kills, had_disk_errors, is_damaged, has_deleted_files }
+            let last_crash = Cell::new(LastCrash::Never);
+            SimNode {
+                host,
+                config,
+                is_running,
+                is_enabled,
+                kills,
+                had_disk_errors,
+                is_damaged,
+                has_deleted_files,
+                last_crash,
+            }
         };
         self.nodes.get_or_init(|| (0..plan.hosts).map(node).collect());
         self.directory.replace(Some(directory));
@@ -137,6 +159,15 @@ impl SimNode {
         self.is_running.get()
     }
 
+    /// Whether a crash has kept the node down at any time in this period before now.
+    pub(crate) fn has_crashed_within(&self, period: Duration) -> bool {
+        match self.last_crash.get() {
+            LastCrash::Never => false,
+            LastCrash::StillDown => true,
+            LastCrash::RestartedAt(at) => at.elapsed() <= period,
+        }
+    }
+
     pub(crate) fn data_directory(&self) -> &PathBuf {
         &self.config.data_dir
     }
@@ -151,6 +182,7 @@ impl SimNode {
     pub(crate) fn kill(&self) {
         self.is_enabled.set(false);
         self.is_running.set(false);
+        self.last_crash.set(LastCrash::StillDown);
         self.kills.set(self.kills.get() + 1);
         self.host.kill();
     }
@@ -172,6 +204,9 @@ pub(crate) fn start(sim: &Rc<Sim>, index: usize) {
     node.is_enabled.set(true);
     if node.is_running.replace(true) {
         return;
+    }
+    if matches!(node.last_crash.get(), LastCrash::StillDown) {
+        node.last_crash.set(LastCrash::RestartedAt(time::now()));
     }
     node.had_disk_errors.set(causes_errors(disk::fault(node.host)));
     let sim = Rc::clone(sim);
@@ -196,6 +231,9 @@ async fn handle_exit(sim: Rc<Sim>, index: usize, kills: u64, result: Result<(), 
         sim.fail(Rule::NoCrash, format!("{name} stopped: {}", reason.unwrap_or_default()));
     }
     if node.kills.get() == kills {
+        if result.is_err() {
+            node.last_crash.set(LastCrash::StillDown);
+        }
         node.host.kill();
         node.is_running.set(false);
         sleep_millis(1000).await;

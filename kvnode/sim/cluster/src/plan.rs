@@ -110,6 +110,11 @@ pub(crate) enum ScenarioStep {
     Churn(usize),
     /// Sends enough requests with idempotency keys to evict all results that the busiest keys store.
     Flood,
+    /// Starts many clients that increment one key through a node during the next steps.
+    Crowd {
+        node: usize,
+        seconds: u64,
+    },
 }
 
 #[derive(Debug, Clone)]
@@ -274,6 +279,7 @@ impl Plan {
             4 => themes::lasting_fault(&mut theme, &plan),
             5 if theme.random() => themes::wrong_zone(&mut theme, &plan),
             5 => single_node(theme, &plan),
+            6 if theme.random() => themes::crowded_key(&mut theme, &plan),
             _ => plan,
         }
     }

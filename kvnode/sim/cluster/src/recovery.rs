@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use kvnode_api::types::{ClusterDocument, CompactAsked, ExplainDocument, RepairAsked, RingDocument};
 use kvsim_world::disk::Fault;
-use kvsim_world::time;
+use kvsim_world::time::{self, Instant};
 use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 use serde_json::json;
@@ -23,7 +23,7 @@ use crate::plan::{NODE_NAMES, ScenarioStep};
 use crate::run::{Rule, Sim, sleep_millis};
 use crate::stores::parse_key;
 use crate::watchers::Watcher;
-use crate::{churn, faults, full_disks, health, nodes, operator, updates};
+use crate::{churn, faults, full_disks, health, new_writes, nodes, operator, updates};
 
 /// How long each check may take to pass. The slowest ordinary retry, of a refused hint, comes after a minute.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -85,7 +85,8 @@ async fn settled_ring(sim: &Sim) -> Result<RingDocument, String> {
     Ok(ring)
 }
 
-pub(crate) async fn check(sim: &Rc<Sim>, watchers: &[Rc<Watcher>]) -> Option<()> {
+/// Waits for a stable ring, and for replicas and watchers to catch up. Returns a member of that ring.
+async fn await_convergence(sim: &Sim, watchers: &[Rc<Watcher>]) -> Option<usize> {
     let ring = eventually(sim, Rule::Liveness, async || settled_ring(sim).await).await?;
     if ring.change.is_some() {
         sim.count("aborted rings at the end", 1);
@@ -121,6 +122,15 @@ pub(crate) async fn check(sim: &Rc<Sim>, watchers: &[Rc<Watcher>]) -> Option<()>
             .await?;
         }
     }
+    Some(node)
+}
+
+pub(crate) async fn check(sim: &Rc<Sim>, watchers: &[Rc<Watcher>], faults_ended: Instant) -> Option<()> {
+    let (node, ()) = join(await_convergence(sim, watchers), new_writes::check_unwatched_keys(sim, faults_ended)).await;
+    let node = node?;
+    new_writes::check_hot_key(sim, faults_ended).await;
+
+    let keys = sim.history.borrow().keys();
     eventually(sim, Rule::Liveness, async || repair(sim).await).await?;
     for key in &keys {
         eventually(sim, Rule::Liveness, async || replicas_agree(sim, node, key).await).await?;

@@ -81,6 +81,12 @@ pub(crate) fn happens(random: &mut StdRng, percent: u32) -> bool {
     percent > 0 && random.random_ratio(percent, 100)
 }
 
+/// Returns a UUID with a time in the place where version 7 has it.
+pub(crate) fn format_uuid(version: u8, seconds: u64, client: usize, sequence: u64) -> String {
+    let millis = seconds * 1000;
+    format!("{:08x}-{:04x}-{version}000-8{client:03x}-{sequence:012x}", millis >> 16, millis & 0xffff)
+}
+
 /// The state that the attempts of one request share.
 struct Attempts {
     sim: Rc<Sim>,
@@ -162,15 +168,8 @@ impl Caller {
         let operation = format!("{id}-{sequence}");
         let request = match form {
             NameForm::Standard => {
-                let millis = issued * 1000;
                 let version = if is_timed { 7 } else { 4 };
-                let uuid = format!(
-                    "{:08x}-{:04x}-{version}000-8{:03x}-{sequence:012x}",
-                    millis >> 16,
-                    millis & 0xffff,
-                    self.id
-                );
-                return request.header("idempotency-key", &uuid);
+                return request.header("idempotency-key", &format_uuid(version, issued, self.id, sequence));
             }
             NameForm::Session if request.is_update() => {
                 request.header("kv-operation", &id).header("kv-sequence", &sequence.to_string())

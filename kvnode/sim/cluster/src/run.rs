@@ -49,6 +49,8 @@ pub(crate) enum Rule {
     Watchers,
     /// The cluster recovers when the faults end.
     Liveness,
+    /// Every new write succeeds soon after the faults end.
+    Recovery,
     /// The cluster serves requests while one node is paused or dead.
     Availability,
     /// The health verdict is HEALTHY when all is well, and only then. Readiness follows the results of requests.
@@ -117,6 +119,8 @@ pub(crate) struct Sim {
     pub(crate) watched_node: Cell<Option<usize>>,
     /// The number of clients created so far.
     pub(crate) callers: Cell<usize>,
+    /// The number of requests so far that no `Caller` has sent.
+    pub(crate) single_requests: Cell<u64>,
     /// Counts running clients and attempts, each of which holds a clone.
     running_clients: Rc<()>,
     detail: TraceDetail,
@@ -144,6 +148,7 @@ impl Sim {
             resting_until,
             watched_node,
             callers,
+            single_requests: Cell::new(0),
             running_clients,
             detail,
             violations,
@@ -264,12 +269,13 @@ async fn run_scenario(sim: Rc<Sim>) {
             faults::execute(&sim, *step).await;
         }
         sim.is_ending.set(true);
+        let faults_ended = time::now();
         faults::end_all(&sim).await;
         while Rc::strong_count(&sim.running_clients) > 1 {
             sleep_millis(100).await;
         }
         (0..sim.plan.hosts).for_each(|node| sim.promptness.excuse(node));
-        recovery::check(&sim, &watchers).await;
+        recovery::check(&sim, &watchers, faults_ended).await;
         sim.history.borrow().check(&sim);
         watchers.iter().for_each(|watcher| watcher.check_order(&sim));
     }

@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 75] = [
+const ALL_SAFEGUARDS: [Safeguard; 76] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -83,6 +83,7 @@ const ALL_SAFEGUARDS: [Safeguard; 75] = [
     Safeguard::ReadsSpareGc,
     Safeguard::SlowCommitsFail,
     Safeguard::VotedWritesCount,
+    Safeguard::CachedBeforeEviction,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

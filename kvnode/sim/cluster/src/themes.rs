@@ -134,6 +134,25 @@ pub(crate) fn lasting_fault(random: &mut StdRng, plan: &Plan) -> Plan {
     Plan { hosts: plan.members, workload, steps, has_successor: false, ..*plan }
 }
 
+/// Lets the proposals of a crowded key time out or lose their proposer, so that no node learns which were chosen.
+pub(crate) fn crowded_key(random: &mut StdRng, plan: &Plan) -> Plan {
+    let node = random.random_range(0..plan.members);
+    let others = (0..plan.members).filter(|other| *other != node);
+    let slow = Fault::SlowSyncs(pick(random, &[700, 900, 1050, 1200, 1300]));
+
+    let mut steps = vec![Crowd { node, seconds: 20 }, WaitMillis(random.random_range(0..1500))];
+    match random.random_range(0..6) {
+        0 => steps.push(Degrade { delay_millis: pick(random, &[300, 900]), loss_percent: pick(random, &[1, 20]) }),
+        1 => steps.extend((0..plan.members).map(|any| Disk(any, slow))),
+        _ => steps.extend(others.map(|other| Disk(other, slow))),
+    }
+    steps.push(WaitMillis(random.random_range(8000..18_000)));
+    steps.push(pick(random, &[Heal, Heal, Kill(node), PowerCut(node), Restart(node), ResetConnections(node)]));
+
+    let workload = Workload { clients: 1, updaters: 0, watchers: 0, key_watchers: 0, ..plan.workload };
+    Plan { hosts: plan.members, workload, steps, has_successor: false, ..*plan }
+}
+
 /// Gives all nodes of one zone a wrong clock, and fails another zone. A node that then restarts knows only two zones.
 pub(crate) fn wrong_zone(random: &mut StdRng, plan: &Plan) -> Plan {
     let members = pick(random, &[4, 4, 5, 6]);

@@ -44,7 +44,7 @@ pub(super) enum ConditionalOutcome {
     },
 }
 
-/// Runs a conditional write. A failure and a reused idempotency key are errors, but an unmet condition is not.
+/// Runs a conditional write. A failure and an unknown outcome are errors, but an unmet condition is not.
 pub(super) async fn write_if<S: NodeService>(
     api: &Api<S>,
     key: Key,
@@ -58,6 +58,7 @@ pub(super) async fn write_if<S: NodeService>(
         ConditionalResult::Wrote(receipt) => Ok(ConditionalOutcome::Applied(AppliedWrite::new(receipt, expires_at))),
         ConditionalResult::NotMet { current, epoch } => Ok(ConditionalOutcome::NotMet { current, epoch }),
         ConditionalResult::KeyReused => Err(reused_key_error()),
+        ConditionalResult::Forgotten { epoch } => Err(forgotten_error().with_epoch(epoch.0)),
     }
 }
 
@@ -133,6 +134,14 @@ pub(super) fn reused_key_error() -> ApiError {
         .with_hint("this attempt changed nothing; give each write a new idempotency key, such as a UUID")
 }
 
+/// Returns the error for a write that cannot be distinguished from a retry. A 412 could deny an attempt that was applied.
+fn forgotten_error() -> ApiError {
+    let detail = "the key has changed too often for the replicas to know whether this write was already applied";
+    ApiError::new(FORGOTTEN, detail).with_outcome(Outcome::Unknown).with_hint(
+        "read the key before you write again; on busy keys, send a new version 7 UUID in idempotency-key, or kv-issued",
+    )
+}
+
 /// Returns the ETag of an applied update, or the error of a rejected one. `if_match` is the request's header, which
 /// only serves to point out a weak ETag in the error.
 pub(super) fn update_etag_or_error(verdict: UpdateResult, if_match: Option<&str>) -> Result<String, ApiError> {
@@ -159,13 +168,7 @@ pub(super) fn update_etag_or_error(verdict: UpdateResult, if_match: Option<&str>
             .with_hint("use a smaller increment, or put a new value"),
         // A reused idempotency key has no status of its own. It is encoded as one special `Forgotten` result.
         UpdateStatus::Forgotten if verdict == UpdateResult::KEY_REUSED => reused_key_error(),
-        UpdateStatus::Forgotten => {
-            ApiError::new(FORGOTTEN, "the replicas do not know whether this update was already applied")
-                .with_outcome(Outcome::Unknown)
-                .with_hint(
-                    "retry with the same idempotency key; on busy keys, number a session's updates with kv-sequence",
-                )
-        }
+        UpdateStatus::Forgotten => forgotten_error(),
     })
 }
 

@@ -18,6 +18,9 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 pub(in crate::node) struct ClientResults {
     pub(in crate::node) reads: RecentResults<FailedOperation>,
     pub(in crate::node) writes: RecentResults<FailedOperation>,
+    /// Writes that were refused for a gap in the result caches. Successes are left out, because those of other keys would
+    /// hide them.
+    pub(in crate::node) cache_gaps: RecentResults<()>,
 }
 
 /// Records the result of an operation that began at `began`. `failed` is `None` for a success.

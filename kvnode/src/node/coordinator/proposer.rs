@@ -136,6 +136,9 @@ impl Proposer {
             }
             CasOutcome::NotMet(version) => Ok(not_met_result(&self.coordinator, &self.route, version)),
             CasOutcome::Forgotten if cas.is_key_reused() => Ok(self.result_without_write(UpdateResult::KEY_REUSED)),
+            CasOutcome::Forgotten if cas.lacks_recent_results() => {
+                Ok(self.result_without_write(UpdateResult::RESULTS_MISSING))
+            }
             CasOutcome::Forgotten | CasOutcome::Failed => {
                 // The outcome of an earlier attempt is unknown. If the request is merely older than the retained
                 // results, the verdict says from which issue time on a new request would succeed.
@@ -205,6 +208,7 @@ impl Proposer {
     fn try_shortcut(&self, cas: &mut Cas) -> Option<CasStep> {
         let coordinator = &self.coordinator;
         if let Some(kept) = coordinator.key_queues.take_kept_ballot(&self.key) {
+            result_lookup::set_cache_coverage(coordinator, cas, kept.proposal());
             return cas.resume(kept);
         }
 
@@ -405,6 +409,9 @@ impl Proposer {
         if !Safeguard::Reproposal.is_on() {
             granted.accepted = None;
         }
+        if let Some(accepted) = &granted.accepted {
+            result_lookup::set_cache_coverage(&self.coordinator, cas, &accepted.proposal);
+        }
         self.voters = voters.replicas;
         let newest_version = granted.newest;
         let now = self.read_clock(cas);
@@ -440,6 +447,9 @@ impl Proposer {
 
     /// Runs the accept phase of Paxos, and returns the next step.
     async fn accept(&mut self, cas: &mut Cas, ballot: Ballot, proposal: Proposal) -> CasStep {
+        // Earlier results that this proposal evicts go first, because its own vote may end without a result.
+        result_lookup::replicate_results(&self.coordinator, &self.route, cas);
+
         self.has_proposed = true;
         let target = OperationContext::new(&self.coordinator, self.route.clone(), self.key.clone(), self.options);
         match deciding_vote::propose(target, ballot, proposal).await {
@@ -464,9 +474,7 @@ impl Proposer {
 
     fn on_chosen(&self, cas: &mut Cas) -> CasStep {
         let step = cas.on_accepted();
-        if let Some(news) = cas.take_news() {
-            result_lookup::replicate_results(&self.coordinator, &self.route, news);
-        }
+        result_lookup::replicate_results(&self.coordinator, &self.route, cas);
         step
     }
 

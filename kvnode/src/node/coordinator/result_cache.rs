@@ -67,6 +67,10 @@ impl ResultCache {
         self.memory.lock().recall(query)
     }
 
+    pub(super) fn coverage(&self, proposal: &Proposal) -> CachedResults {
+        self.memory.lock().coverage(proposal)
+    }
+
     pub(super) fn export(&self, proposal: &Proposal) -> Vec<EvictedResults> {
         self.memory.lock().export(proposal, self.age())
     }

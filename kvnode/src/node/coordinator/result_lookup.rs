@@ -7,17 +7,19 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use kvnode_api::limits::DEFAULT_TIMEOUT;
 use protocol::id::NodeId;
 use protocol::key::Key;
 use protocol::record::Record;
+use protocol::register::acceptor::Proposal;
 use protocol::register::cas::Cas;
-use protocol::register::history::EvictedResults;
 
 use super::route::KeyRoute;
 use super::state::Coordinator;
 use crate::peer::wire::update::UpdateMessage;
 use crate::peer::{PeerReply, PeerRequest, TrafficClass};
 use crate::runtime::clock;
+use crate::runtime::safeguard::Safeguard;
 use crate::storage;
 
 /// How long a replica gets to reply. The key's queue waits meanwhile.
@@ -30,12 +32,21 @@ fn peer_replicas<'a>(coordinator: &'a Coordinator, route: &'a KeyRoute) -> impl 
     route.nodes().iter().copied().filter(move |node| *node != coordinator.id && members.is_usable(*node))
 }
 
-/// Sends results to the caches of all replicas, without waiting for them.
-pub(super) fn replicate_results(coordinator: &Coordinator, route: &KeyRoute, evicted: EvictedResults) {
+/// Shows `cas` which results of the key with this proposal are cached, so that it evicts no others.
+pub(super) fn set_cache_coverage(coordinator: &Coordinator, cas: &mut Cas, latest: &Proposal) {
+    if Safeguard::CachedBeforeEviction.is_on() {
+        cas.set_cache_coverage(coordinator.results.coverage(latest));
+    }
+}
+
+/// Sends the results that `cas` knows to be chosen to the caches of all replicas, without waiting for them.
+pub(super) fn replicate_results(coordinator: &Coordinator, route: &KeyRoute, cas: &mut Cas) {
+    let Some(evicted) = cas.take_news() else { return };
     coordinator.results.learn(&evicted);
     let Ok(request) = UpdateMessage::Learn(evicted).encode().map(PeerRequest::Update) else { return };
     for node in peer_replicas(coordinator, route) {
-        let deadline = clock::monotonic_now() + REPLY_TIMEOUT;
+        // A replica that gets the next proposal in time must not discard these results as late.
+        let deadline = clock::monotonic_now() + DEFAULT_TIMEOUT;
         coordinator.peers.call(node, &request, TrafficClass::Client, deadline, Box::new(|_reply| {}));
     }
 }

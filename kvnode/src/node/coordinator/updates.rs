@@ -25,7 +25,7 @@ use crate::node::operation::{
     WriteReceipt,
 };
 use crate::peer::wire::update::{QueuedWrite, UpdateMessage};
-use crate::peer::{FailureKind, OperationFailure, PeerReply, Responder};
+use crate::peer::{PeerReply, Responder};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -63,17 +63,7 @@ pub(in crate::node) async fn write_if_until(
         UpdateStatus::Created | UpdateStatus::Replaced => ConditionalResult::Wrote(wrote),
         // An idempotency key that belongs to a different request is encoded as a special `Forgotten` verdict.
         UpdateStatus::Forgotten if verdict == UpdateResult::KEY_REUSED => ConditionalResult::KeyReused,
-        UpdateStatus::Forgotten => {
-            // The write's outcome is no longer retained, so it is reported as unknown, as after a timeout.
-            let failure =
-                OperationFailure { kind: FailureKind::Deadline, may_be_applied: true, required: 0, received: 0 };
-            return Err(FailedOperation {
-                failure,
-                epoch: wrote.epoch,
-                partition: None,
-                replicas_total: wrote.replicas_total,
-            });
-        }
+        UpdateStatus::Forgotten => ConditionalResult::Forgotten { epoch: wrote.epoch },
         // The condition failed, and the verdict has the stamp of the key's current value.
         _ => {
             let has_live_value = verdict.stamp != Stamp::ZERO;
@@ -157,6 +147,9 @@ async fn submit_and_record(
     let is_refusal = result.as_ref().is_ok_and(|updated| !updated.verdict.ending.is_applied());
     if !is_refusal && Safeguard::VotedWritesCount.is_on() {
         client_results::record(&coordinator.client_results.writes, result.as_ref().err(), began, options);
+    }
+    if result.as_ref().is_ok_and(|updated| updated.verdict == UpdateResult::RESULTS_MISSING) {
+        coordinator.client_results.cache_gaps.record_failure(());
     }
 
     // A request with an idempotency key may be a retry whose first attempt can still take effect, so its failure must

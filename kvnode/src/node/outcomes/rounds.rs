@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvnode_api::health::WorkFailures;
 use kvnode_api::limits::DEFAULT_TIMEOUT;
 use parking_lot::Mutex;
 use protocol::key::Key;
@@ -62,6 +63,7 @@ pub(in crate::node) async fn evaluate_requests(outcomes: Arc<Outcomes>) {
         let self_test = if is_due { test_quorum(&outcomes).await } else { Outcome::Unknown };
         outcomes.requests.lock().record(client_outcomes, self_test, clock::monotonic_now());
         evaluate_connections(&outcomes);
+        evaluate_result_caches(&outcomes);
         readiness::advertise(&outcomes);
     }
 }
@@ -76,6 +78,15 @@ fn evaluate_connections(outcomes: &Outcomes) {
     // There is no self-test for accepting connections. It is recorded as passed, so that only real connections count.
     let self_test = Outcome::Succeeded;
     outcomes.connections.lock().record([accepts], self_test, clock::monotonic_now());
+}
+
+/// Records whether a gap in the result caches has refused a write since the last round. There is no self-test for that.
+fn evaluate_result_caches(outcomes: &Outcomes) {
+    let lookups = match outcomes.coordinator.client_results.cache_gaps.take() {
+        Some(Err(())) => Outcome::Failed(WorkFailures::RESULTS_MISSING.to_owned()),
+        Some(Ok(())) | None => Outcome::Unknown,
+    };
+    outcomes.result_caches.lock().record([lookups], Outcome::Unknown, clock::monotonic_now());
 }
 
 /// A node that is starting or outside the ring is not expected to work, and has no failure to recover from.

@@ -30,6 +30,7 @@ pub(in crate::node) struct Outcomes {
     /// The two kinds of work are reads and writes.
     pub(super) requests: Mutex<PathHealth<2>>,
     pub(super) connections: Mutex<PathHealth<1>>,
+    pub(super) result_caches: Mutex<PathHealth<1>>,
     /// Since when this node advertises through gossip that it is failing.
     pub(super) advertised_since: Mutex<Option<Instant>>,
 }
@@ -52,6 +53,7 @@ impl Outcomes {
             commits: Mutex::new(PathHealth::new(now)),
             requests: Mutex::new(PathHealth::new(now)),
             connections: Mutex::new(PathHealth::new(now)),
+            result_caches: Mutex::new(PathHealth::new(now)),
             advertised_since: Mutex::new(None),
         }
     }
@@ -65,8 +67,14 @@ impl Outcomes {
         }
         let connections = self.connections.lock().failure().map(str::to_owned);
         let requests = self.requests.lock().failure().map(str::to_owned);
-        // The report has no field for connections, so a failure to accept them is shown as failing requests.
-        WorkFailures { files_lost, commits, requests: connections.or(requests), ..WorkFailures::default() }
+        let result_caches = self.result_caches.lock().failure().map(str::to_owned);
+        // The report has no fields for connections and result caches, so their failures are sent as failing requests.
+        WorkFailures {
+            files_lost,
+            commits,
+            requests: connections.or(requests).or(result_caches),
+            ..WorkFailures::default()
+        }
     }
 
     pub(super) fn is_disk_full(&self) -> bool {

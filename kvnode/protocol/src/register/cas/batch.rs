@@ -91,6 +91,7 @@ impl UpdateBatch {
             Lookup::New => None,
             // Without a reliable issue time, an update is new if no result within the retry window is missing.
             Lookup::NewSinceArrival { .. } | Lookup::Untimed if known.covers_window(name) => None,
+            Lookup::NewSinceArrival { .. } | Lookup::Untimed => Some(UpdateResult::RESULTS_MISSING),
             // Results issued up to `mark` may be gone. If this proposer never proposed the update, it returns `mark` so
             // that the sender learns which issue time would count as new.
             Lookup::BelowMark(mark) if !was_proposed() => Some(UpdateResult::below_mark(mark)),

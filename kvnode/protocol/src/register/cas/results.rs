@@ -118,6 +118,16 @@ impl Cas {
         }
     }
 
+    /// After `Outcome::Forgotten`, returns whether a gap in the caches is the cause. It never is for a write with an
+    /// ETag, which the proposal's lists decide.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_recent_results(&self) -> bool {
+        let lookup = self.latest.as_ref().map(|latest| self.look_up_change(latest));
+        lookup == Some(Lookup::NewSinceArrival { lacks_recent_results: true })
+            && !matches!(self.change.condition, CasCondition::OneOf(_))
+    }
+
     /// After `Outcome::Forgotten`, returns whether the idempotency key belongs to a different request.
     #[doc(hidden)]
     #[must_use]

@@ -33,6 +33,13 @@ impl KeptBallot {
         self.ballot
     }
 
+    /// Returns the chosen proposal, without its record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn proposal(&self) -> &Proposal {
+        &self.proposal
+    }
+
     /// Returns the size in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -1,6 +1,7 @@
 //! The steps of one conditional write, for each reply that it can get.
 
 mod batches;
+mod lost_votes;
 mod retries;
 mod reused_keys;
 mod shared_writes;

@@ -5,6 +5,7 @@ mod churn;
 mod corruption;
 mod health;
 mod operation_costs;
+mod recovery;
 mod regressions;
 mod safeguards;
 mod safeguards_of_retries;

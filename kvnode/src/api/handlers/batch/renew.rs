@@ -8,14 +8,13 @@ use http::header;
 use protocol::key::Key;
 
 use crate::api::handlers::idempotency_key::IdempotencyKey;
+use crate::api::handlers::outcome::ConditionalOutcome;
 use crate::api::handlers::state::Api;
 use crate::api::handlers::{conditional, kv, outcome};
 use crate::api::problem::{ApiError, DEADLINE, KEY_ABSENT};
 use crate::api::response::header_value;
 use crate::metrics::Operation;
-use crate::node::operation::{
-    CasCondition, ConditionalResult, ConditionalWrite, OperationOptions, PutValue, UpdateEffect, WriteReceipt,
-};
+use crate::node::operation::{CasCondition, ConditionalWrite, OperationOptions, PutValue, UpdateEffect, WriteReceipt};
 use crate::node::service::NodeService;
 use crate::runtime::clock;
 
@@ -93,10 +92,8 @@ async fn read_and_rewrite<S: NodeService>(
             session: None,
             value: Some(value),
         };
-        let changed = api.node.write_if(key.clone(), write, options).await;
-        let changed = changed.map_err(|failed| outcome::record_failure(api, Operation::Put, &failed))?;
-        if let ConditionalResult::Wrote(wrote) = changed {
-            return Ok(wrote);
+        if let ConditionalOutcome::Applied(applied) = outcome::write_if(api, key.clone(), write, options).await? {
+            return Ok(applied.receipt);
         }
     }
 

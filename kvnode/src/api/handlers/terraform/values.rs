@@ -10,12 +10,12 @@ use protocol::stamp::Stamp;
 use super::stored::{CODEC_BYTES, StoredState};
 use crate::admission::AdmissionTicket;
 use crate::api::body;
-use crate::api::handlers::outcome::record_failure;
+use crate::api::handlers::outcome::{self, ConditionalOutcome, record_failure};
 use crate::api::handlers::state::Api;
 use crate::api::limits::DEFAULT_TIMEOUT;
 use crate::api::problem::{ApiError, TOO_LARGE};
 use crate::metrics::Operation;
-use crate::node::operation::{CasCondition, ConditionalResult, ConditionalWrite, OperationOptions, PutValue};
+use crate::node::operation::{CasCondition, ConditionalWrite, OperationOptions, PutValue};
 use crate::node::service::NodeService;
 use crate::runtime::clock;
 
@@ -46,9 +46,8 @@ pub(super) async fn write_if<S: NodeService>(
     let value = bytes.map(|bytes| PutValue { bytes, content_type: Some("application/gzip".into()), ttl: None });
 
     let write = ConditionalWrite { condition, id: None, issued: None, session: None, value };
-    let changed = api.node.write_if(key.clone(), write, quorum_options()).await;
-    let changed = changed.map_err(|failed| record_failure(api, Operation::Put, &failed))?;
-    Ok(matches!(changed, ConditionalResult::Wrote(_)))
+    let decided = outcome::write_if(api, key.clone(), write, quorum_options()).await?;
+    Ok(matches!(decided, ConditionalOutcome::Applied(_)))
 }
 
 /// Returns the memory for one change: the old value, the new value, an upload buffer that may have doubled, and the
