@@ -231,9 +231,15 @@ fn make_token(make: &MakeToken) -> ExitCode {
             return ExitCode::from(USAGE_EXIT_CODE);
         }
     };
+
+    let creates_file = !make.tokens_file.exists();
     if let Err(error) = credentials::add_token(&make.tokens_file, &entry) {
         print_stderr(&format!("error: {}\n", format_error_chain(&error)));
         return ExitCode::FAILURE;
+    }
+
+    if creates_file {
+        print_stderr(&format!("created {}, which has only this token\n", make.tokens_file.display()));
     }
     print_stdout(&format!("{}\n", token.secret_text()));
     print_stderr("the token is shown only once; copy the token file to every node, which loads it within seconds\n");

@@ -26,10 +26,10 @@ use crate::metrics::{HISTORY_INTERVAL, Metrics};
 use crate::node::claim::Displaced;
 use crate::node::gossip::GossipHandle;
 use crate::node::node::Node;
-use crate::node::service::{BootstrapError, BootstrapParams, NodeService};
+use crate::node::service::NodeService;
 use crate::node::{identity, lineage};
 use crate::peer::handshake::LocalIdentity;
-use crate::peer::tls::PeerTls;
+pub(crate) use crate::peer::reached::ReachedAddresses;
 use crate::peer::{PeerIdentity, tls};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
@@ -37,6 +37,7 @@ use crate::storage;
 use crate::storage::{QuarantinedStore, Storage};
 use config::{Authentication, Config};
 
+mod first_ring;
 mod relay;
 mod reload;
 mod reload_audit;
@@ -55,12 +56,6 @@ use stop::TaskGroups;
 const QUORUM_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The poll interval while startup waits for a quorum.
 const QUORUM_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The number of replicas of a new ring that has enough nodes, unless another is configured.
-const DEFAULT_REPLICAS: u8 = 3;
-/// Delay between attempts to bootstrap the ring.
-const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(500);
-/// Only the first named nodes retry a bootstrap that often. Every attempt asks all nodes, and outbids the other attempts.
-const EAGER_BOOTSTRAP_NODES: usize = 5;
 
 /// The reason that a node failed to start or had to stop. In every case the store keeps all acknowledged writes.
 #[derive(Debug, thiserror::Error)]
@@ -109,6 +104,11 @@ pub enum Error {
     /// The store failed while running.
     #[error("the store failed and the node stopped: {reason}")]
     StoreFailed { reason: String },
+    /// The store could not be closed in time.
+    #[error(
+        "cannot close the store, because its disk hangs; acknowledged writes were synced, so check the disk and restart the node"
+    )]
+    DiskHangs,
     /// A task panicked, which is a bug.
     #[error("the task {task:?} panicked and the node stopped; please report it with the log")]
     Panicked { task: &'static str },
@@ -138,15 +138,22 @@ pub async fn run(config: Config, announce: Announce) -> Result<(), Error> {
 pub(crate) type OnStarted = Box<dyn FnOnce(AdvertisedAddresses, &Tasks) + Send>;
 
 /// Reads and changes the addresses that a running node gives its peers.
-pub(crate) struct AdvertisedAddresses(GossipHandle);
+pub(crate) struct AdvertisedAddresses {
+    gossip: GossipHandle,
+    local: Arc<LocalIdentity>,
+}
 
 impl AdvertisedAddresses {
     pub(crate) fn get(&self) -> MemberAddresses {
-        self.0.local().addresses
+        self.gossip.local().addresses
     }
 
     pub(crate) fn set(&self, addresses: MemberAddresses) {
-        self.0.set_addresses(addresses);
+        self.gossip.set_addresses(addresses);
+    }
+
+    pub(crate) fn reached(&self) -> ReachedAddresses {
+        self.local.reached.lock().clone()
     }
 }
 
@@ -162,8 +169,8 @@ pub(crate) async fn run_when_configured(
     let (store_failed, store_failure) = watch::channel(None);
     let Some(storage) = open_store(&config, store_failed, &mut signals).await? else { return Ok(()) };
     let result = run_with_store(&config, announce, on_started, storage.clone(), store_failure, signals).await;
-    storage.close();
-    result
+    let closed = stop::close_store(&storage).await;
+    result.and(closed).inspect(|()| tracing::info!("stopped"))
 }
 
 /// Opens the store, which may take minutes after a crash. Returns `None` if a stop signal arrives first.
@@ -212,7 +219,7 @@ async fn run_with_store(
     let claim = lineage::claim_node_id(&stored_identity, config.addresses.advertise_peer, &storage, batch_at_open)?;
     let trust = start::peer_trust(&loaded)?;
     let local = Arc::new(LocalIdentity::new(peer_identity, None).authenticating(claim, Arc::clone(&trust)));
-    let peer_tls = Arc::new(PeerTls::new(&config.name, &loaded.pem)?);
+    let peer_tls = start::peer_tls(config, &loaded)?;
     let (node, gossip) = start::node(NodeStart {
         config,
         stored_identity,
@@ -224,7 +231,7 @@ async fn run_with_store(
         tasks: &running.core,
         seed_tasks: &running.ports,
     })?;
-    on_started(AdvertisedAddresses(gossip.clone()), &running.ports);
+    on_started(AdvertisedAddresses { gossip: gossip.clone(), local: Arc::clone(&local) }, &running.ports);
 
     running.core.spawn("scrub", scrub::run(node.clone(), storage, running.core.clone()));
     let relay = RelayReceiver::new(node.clone(), running.core.clone());
@@ -239,7 +246,7 @@ async fn run_with_store(
             at = store.at, reason = store.reason, folder = %store.folder.display(),
             "this node's store was quarantined: it has a new id, holds no data, and does not vote until it is rebuilt"
         ),
-        None => running.core.spawn("first ring", form_ring(node.clone(), config.clone())),
+        None => running.core.spawn("first ring", first_ring::run(node.clone(), gossip.clone(), config.clone())),
     }
 
     let access = access_policy(config, &loaded);
@@ -354,38 +361,6 @@ async fn record_request_history(metrics: Metrics) {
 
 fn is_standalone(config: &Config) -> bool {
     config.credentials.is_none() && config.join.is_empty()
-}
-
-/// Bootstraps the ring if this node is configured to, retrying until it succeeds or fails permanently.
-async fn form_ring(node: Node, config: Config) {
-    let nodes = match config.bootstrap.as_slice() {
-        [] if is_standalone(&config) => vec![config.name.clone()],
-        [] => return,
-        named => named.to_vec(),
-    };
-
-    let node_count = u8::try_from(nodes.len()).unwrap_or(u8::MAX);
-    let replicas = config.replicas.unwrap_or(DEFAULT_REPLICAS.min(node_count));
-
-    // Concurrent attempts abort each other, so nodes further down the list retry less often.
-    let own_position = nodes.iter().position(|name| *name == config.name).unwrap_or(0);
-    let pause_factor =
-        if own_position < EAGER_BOOTSTRAP_NODES { 1 } else { u32::try_from(own_position).unwrap_or(u32::MAX) };
-    let pause = BOOTSTRAP_PAUSE * pause_factor;
-    let request = BootstrapParams { nodes, replicas, partitions: config.partitions };
-
-    loop {
-        match node.bootstrap(request.clone()).await {
-            Ok(formed) => {
-                return tracing::info!(cluster = %formed.cluster, epoch = %formed.epoch, already = formed.already, "the ring is formed");
-            }
-            Err(error @ (BootstrapError::OtherRing { .. } | BootstrapError::Impossible { .. })) => {
-                return tracing::error!(%error, "no ring was formed, and the bootstrap will not be retried");
-            }
-            Err(error) => tracing::info!(%error, "no ring yet"),
-        }
-        clock::sleep(pause).await;
-    }
 }
 
 /// Returns the startup message for a standalone node whose store was quarantined.

@@ -80,7 +80,7 @@ impl HealthFlags {
 #[derive(Debug, Args)]
 #[non_exhaustive]
 pub struct MakeToken {
-    /// Token file to add the token to
+    /// Token file to add the token to; created if it is missing
     #[arg(long, value_name = "FILE")]
     pub tokens_file: PathBuf,
     /// Name of the token, shown in logs and metrics

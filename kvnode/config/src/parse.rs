@@ -3,7 +3,7 @@
 //! This includes rules that span settings: credentials must be complete, and authentication may be `off` only on
 //! loopback. It reads no files and resolves no host names.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -46,6 +46,10 @@ pub fn parse_listen_api(settings: &RawSettings, errors: Vec<ConfigError>) -> Res
     let mut reader = SettingsParser { settings, errors };
     let address = reader.listen_api();
     if reader.errors.is_empty() { Ok(address) } else { Err(reader.errors) }
+}
+
+fn parse_address(text: &str) -> Result<SocketAddr, String> {
+    text.parse().map_err(|_| format!("expected an IP address and a port such as 127.0.0.1:8080, found {text:?}"))
 }
 
 struct SettingsParser<'a> {
@@ -186,21 +190,32 @@ impl SettingsParser<'_> {
         })
     }
 
-    fn address(&mut self, name: &str, default: SocketAddr) -> SocketAddr {
-        self.value(name, default, |text| {
-            text.parse()
-                .map_err(|_| format!("expected an IP address and a port such as 127.0.0.1:8080, found {text:?}"))
+    /// Parses a listener's address. As with `--container`, `:PORT` listens in the IP version that the node advertises.
+    fn listen_address(&mut self, name: &str, default_port: u16) -> SocketAddr {
+        let advertised = self.settings.get("advertise-address").and_then(|value| parse_ip(value.texts.first()?));
+        let wildcard: IpAddr = match advertised {
+            Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+            _ => Ipv4Addr::UNSPECIFIED.into(),
+        };
+        let loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+
+        self.value(name, loopback(default_port), |text| {
+            match text.split_once(':').map(|(host, port)| (host, port.parse())) {
+                Some(("", Ok(port))) => Ok(SocketAddr::new(wildcard, port)),
+                Some(("localhost", Ok(port))) => Ok(loopback(port)),
+                _ => parse_address(text),
+            }
         })
     }
 
     fn listen_api(&mut self) -> SocketAddr {
-        self.address("listen-api", SocketAddr::from(([127, 0, 0, 1], 8080)))
+        self.listen_address("listen-api", 8080)
     }
 
     /// Parses the setting `name`. It defaults to the listener's address, with `advertised_ip` in place of its IP.
     fn advertised_address(&mut self, name: &str, listen: SocketAddr, advertised_ip: Option<IpAddr>) -> SocketAddr {
         let default = advertised_ip.map_or(listen, |ip| SocketAddr::new(ip, listen.port()));
-        let address = self.address(name, default);
+        let address = self.value(name, default, parse_address);
 
         // Only an explicit wildcard is an error. If the default is a wildcard, the node detects its own address.
         let explicit = self.settings.get(name).and_then(|value| value.texts.first()?.parse::<SocketAddr>().ok());
@@ -211,10 +226,9 @@ impl SettingsParser<'_> {
     }
 
     fn addresses(&mut self) -> Addresses {
-        let loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let listen_api = self.listen_api();
-        let listen_peer = self.address("listen-peer", loopback(7946));
-        let listen_gossip = self.address("listen-gossip", loopback(7947));
+        let listen_peer = self.listen_address("listen-peer", 7946);
+        let listen_gossip = self.listen_address("listen-gossip", 7947);
 
         let advertised_ip = self.value("advertise-address", None, |text| match parse_ip(text) {
             Some(ip) if !ip.is_unspecified() => Ok(Some(ip)),
@@ -475,6 +489,32 @@ mod tests {
         assert!(found.contains("--certificate-host: cannot change a cert-file"), "{found}");
         let found = errors(&[("data-dir", "d"), ("client-dir", "c"), ("tokens-file", "tokens")]);
         assert!(found.starts_with("--client-dir: cannot be used with"), "{found}");
+    }
+
+    #[test]
+    fn listeners_accept_a_bare_port_and_localhost() {
+        let listeners = |advertised| {
+            let given = [
+                ("data-dir", "d"),
+                ("listen-api", "localhost:1"),
+                ("listen-peer", ":2"),
+                ("listen-gossip", ":3"),
+                ("advertise-address", advertised),
+            ];
+            let addresses = parse(&settings(&given), Vec::new()).expect("good").addresses;
+            [addresses.listen_api, addresses.listen_peer, addresses.listen_gossip].map(|address| address.to_string())
+        };
+        assert_eq!(listeners("10.0.0.1"), ["127.0.0.1:1", "0.0.0.0:2", "0.0.0.0:3"]);
+        assert_eq!(listeners("fd00::1"), ["127.0.0.1:1", "[::]:2", "[::]:3"]);
+
+        for wrong in [":", "::1", ":65536", "localhost", "kv:8080"] {
+            assert!(
+                errors(&[("data-dir", "d"), ("listen-api", wrong)]).starts_with("--listen-api: expected"),
+                "{wrong}"
+            );
+        }
+        let open = errors(&[("data-dir", "d"), ("authentication", "off"), ("listen-api", ":8080")]);
+        assert!(open.starts_with("--authentication"), "{open}");
     }
 
     #[test]

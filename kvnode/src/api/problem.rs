@@ -150,7 +150,8 @@ impl ApiError {
     }
 
     pub(super) fn no_such_resource() -> Self {
-        Self::new(NO_SUCH_RESOURCE, "unknown path").with_hint("GET /openapi.json lists all paths")
+        Self::new(NO_SUCH_RESOURCE, "unknown path")
+            .with_hint("the dashboard is at /ui/, and GET /openapi.json lists all paths")
     }
 
     /// Creates a 405 with its `Allow` header.
@@ -279,9 +280,12 @@ fn failure_detail(failed: &FailedOperation, required: usize, received: usize) ->
     }
 }
 
+pub(super) const NO_RING_HINT: &str = "form the ring once: run 'kvctl cluster up', or without kvctl restart one node with \
+    the names of all, as in 'kvnode --bootstrap a1,b1,c1'";
+
 fn error_hint(kind: ApiErrorKind, may_be_applied: bool) -> &'static str {
     match kind {
-        NO_RING => "form the ring once with 'kvctl cluster up', or start a single node with 'kvnode --bootstrap'",
+        NO_RING => NO_RING_HINT,
         DISK_FULL => "free some space on the nodes' data volumes, or delete keys that you no longer need under /v1/kv",
         STORE_FAILED => "check the nodes' logs: kvctl logs",
         OLD_REPLICA => "finish the upgrade of all nodes: 'kvctl cluster status' shows who runs which release",

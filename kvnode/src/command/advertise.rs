@@ -4,8 +4,9 @@
 //! the default route, and the address of the host's name. The kernel looks a route up when a UDP socket connects,
 //! without sending anything.
 //!
-//! A detected address is detected again when the host no longer has it. While the host has it, it is kept even if the
-//! routes change, because peers refuse a new address for as long as the old one responds.
+//! That is only a guess until a peer connects to the address, so `choice` keeps reviewing it.
+
+mod choice;
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -15,6 +16,7 @@ use config::{Addresses, Config};
 use futures_util::future::join_all;
 use protocol::membership::member::MemberAddresses;
 
+use self::choice::{AddressChoice, AddressReview};
 use crate::runtime::clock;
 use crate::server::{AdvertisedAddresses, Error, OnStarted};
 
@@ -22,10 +24,8 @@ use crate::server::{AdvertisedAddresses, Error, OnStarted};
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Documentation addresses (RFC 5737, RFC 3849), which only a default route covers.
 const DEFAULT_ROUTE_TARGETS: [&str; 2] = ["198.51.100.1:9", "[2001:db8::1]:9"];
-/// How often a node checks that the host still has the detected address.
+/// How often a node reviews the detected address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// An address is replaced after this many failed checks in a row, so that it survives a link that goes down briefly.
-const CHECKS_BEFORE_REPLACING: u32 = 5;
 
 /// The advertised addresses as configured, in which a wildcard stands for the host's address.
 struct ConfiguredAddresses(MemberAddresses);
@@ -105,34 +105,38 @@ pub(super) fn follower(config: &Config) -> OnStarted {
     })
 }
 
-/// Advertises another address whenever the host has lost `current`. The listeners are on wildcards, so they stay open.
+/// Advertises another address whenever the review finds one. The listeners are on wildcards, so they stay open.
 async fn follow(
     mut current: IpAddr,
     configured: ConfiguredAddresses,
     seeds: Vec<String>,
     advertised: AdvertisedAddresses,
 ) {
-    let mut failed_checks: u32 = 0;
+    let allows_ipv6 = configured.allows_ipv6();
+    let mut review = AddressReview::default();
+    let mut was_lost = false;
     loop {
         clock::sleep(CHECK_INTERVAL).await;
-        failed_checks = if is_gone(current) { failed_checks.saturating_add(1) } else { 0 };
-        if failed_checks < CHECKS_BEFORE_REPLACING {
-            continue;
+        let is_lost = is_gone(current);
+        if is_lost && !was_lost {
+            tracing::warn!(address = %current, "this host has lost its address; waiting for it or for another one");
         }
+        was_lost = is_lost;
 
-        match detect(&seeds, configured.allows_ipv6()).await {
-            // Loopback is not accepted: the host never loses it, so the node would never move on to a real address.
-            Some(ip) if !ip.is_loopback() && ip != current => {
-                tracing::warn!(old = %current, new = %ip, "this host's address has changed; advertising the new one");
-                advertised.set(configured.completed_with(ip));
-                current = ip;
-                failed_checks = 0;
-            }
-            // There is no replacement yet. Only the first such check is logged.
-            _ if failed_checks == CHECKS_BEFORE_REPLACING => {
-                tracing::warn!(address = %current, "this host has lost its address; waiting for another one");
-            }
-            _ => {}
+        let is_available = |ip| if ip == current { !is_lost } else { is_usable(ip, allows_ipv6) && !is_gone(ip) };
+        let next = match review.check(current, &advertised.reached(), is_available) {
+            AddressChoice::Keep => continue,
+            AddressChoice::Use(ip) => ip,
+            AddressChoice::Detect => detect(&seeds, allows_ipv6).await.unwrap_or(current),
+        };
+
+        // Detection can take seconds, during which a peer may have connected.
+        let is_in_use = advertised.reached().as_member.contains(&current) && !is_gone(current);
+        if next != current && !next.is_loopback() && !is_in_use {
+            tracing::warn!(old = %current, new = %next, "this host's address has changed; advertising the new one");
+            advertised.set(configured.completed_with(next));
+            current = next;
+            review = AddressReview::default();
         }
     }
 }

@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::PeerIdentity;
 use super::claim::{NodeIdClaim, ProcessRegistration};
+use super::reached::ReachedAddresses;
 use super::tls::{PeerTls, is_valid_for_name};
 use super::traffic::ConnectionTraffic;
 use super::trust::{ChannelBinding, HandshakeSide, PeerTrust};
@@ -37,6 +38,7 @@ pub struct LocalIdentity {
     trust: Option<Arc<PeerTrust>>,
     /// Shared by the client and the server.
     pub(crate) traffic: ConnectionTraffic,
+    pub(crate) reached: Mutex<ReachedAddresses>,
 }
 
 /// The results of the TLS handshake.
@@ -85,6 +87,7 @@ impl LocalIdentity {
             trust: None,
             wire_versions: Mutex::default(),
             traffic: ConnectionTraffic::default(),
+            reached: Mutex::default(),
         }
     }
 

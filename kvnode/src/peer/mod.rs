@@ -4,6 +4,7 @@
 //! This file defines the requests and replies. `wire` encodes them, `codec` frames them, `tls` and `trust` authenticate
 //! peers, `client` and `server` transport them, and `traffic` counts them. The module makes no decisions about quorums,
 //! rings or members; payloads of other modules (epochs, gossip state, bootstrap) pass through as opaque bytes.
+//! `reached` remembers the addresses at which peers have connected.
 
 pub mod claim;
 pub mod client;
@@ -12,6 +13,7 @@ pub mod codec;
 mod connection;
 pub mod handshake;
 pub mod latency;
+pub(crate) mod reached;
 pub mod server;
 mod socket;
 pub mod tls;

@@ -244,6 +244,7 @@ impl<S: PeerService> ServerShared<S> {
         let deadline = clock::monotonic_now() + HANDSHAKE_TIMEOUT;
         // The generation is taken first, so that a reload of the credentials during the handshake is noticed.
         let generation = self.tls.generation();
+        let local_address = stream.local_addr();
         let handshake = self.handshake(stream);
         let (accepted, session, stream) =
             match clock::until(deadline, handshake).await.unwrap_or(Err(AcceptError::TimedOut)) {
@@ -259,6 +260,12 @@ impl<S: PeerService> ServerShared<S> {
         drop(handshake_slot);
         increment_counter(&self.counters.accepted);
         tracing::debug!(peer = %identity.name, %remote, ?purpose, "accepted a peer connection");
+        // A node that is its own seed reaches itself at any address.
+        if let Ok(address) = local_address
+            && identity.id != self.local.identity().id
+        {
+            self.local.reached.lock().record(address.ip(), purpose);
+        }
 
         let send_queue = Arc::new(SendQueue::new(ReplyState { in_flight: 0, ended: false }));
         self.register_queue(&send_queue);

@@ -86,6 +86,20 @@ pub(super) fn storage_config(config: &Config, failed: watch::Sender<Option<Strin
     }
 }
 
+/// Builds the TLS configuration for peers. A certificate that only a server can use gets a warning and no error, because
+/// a node without peers works with it.
+pub(super) fn peer_tls(config: &Config, loaded: &LoadedCredentials) -> Result<Arc<PeerTls>, Error> {
+    let tls = PeerTls::new(&config.name, &loaded.pem)?;
+    if let Err(error) = certificates::check_client(&loaded.pem.authority, &loaded.pem.certificate) {
+        tracing::warn!(
+            file = %loaded.files.credentials.cert_file.display(), %error,
+            "this node cannot connect to peers with its certificate; issue it again with \
+             extendedKeyUsage=serverAuth,clientAuth"
+        );
+    }
+    Ok(Arc::new(tls))
+}
+
 /// Builds the TLS configuration of the REST API.
 pub(super) fn api_tls(pem: &PeerPemFiles) -> Result<rustls::ServerConfig, Error> {
     let unusable = |what: &str| Error::ApiCertificate(rustls::Error::General(format!("no {what} in the PEM file")));

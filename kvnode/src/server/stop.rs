@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+use tokio::sync::oneshot;
+
+use super::Error;
 use super::relay::RelayReceiver;
 use crate::node::gossip::GossipHandle;
 use crate::node::node::Node;
@@ -12,11 +15,17 @@ use crate::node::service::NodeService;
 use crate::peer::server::PeerServer;
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
+use crate::storage::Storage;
 
 /// Timeout for the accept loops to stop. They do not wait for anything.
 const CLOSE_PORTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for peers to stop sending requests, and again for in-flight writes to finish.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
+/// A commit that has taken this long shows a hung disk, as it does for health.
+const HUNG_COMMIT: Duration = Duration::from_secs(10);
+/// Timeout for a slow store to close. With the steps before it, it ends before the systemd unit kills the node.
+const CLOSE_STORE_TIMEOUT: Duration = Duration::from_secs(60);
+const CLOSE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The tasks of a node, in the order in which they end.
 #[derive(Default)]
@@ -75,7 +84,29 @@ impl TaskGroups {
             // could still accept a write that the saved feed would lack.
             node.leave_feed().await;
         }
+    }
+}
 
-        tracing::info!("stopped");
+/// Closes the store, unless its disk hangs. Giving up is as safe as a crash, because acknowledged writes are synced.
+pub(super) async fn close_store(storage: &Storage) -> Result<(), Error> {
+    let (done, mut closed) = oneshot::channel();
+    let closing = storage.clone();
+    let close = move || {
+        closing.close();
+        drop(closing);
+        let _gave_up = done.send(());
+    };
+    std::thread::Builder::new().name("storage-close".to_owned()).spawn(close).map_err(Error::Threads)?;
+
+    let began = clock::monotonic_now();
+    loop {
+        if let Some(result) = clock::until(clock::monotonic_now() + CLOSE_CHECK_INTERVAL, &mut closed).await {
+            return result.map_err(|_sender_dropped| Error::Panicked { task: "close the store" });
+        }
+        let is_hung = storage.committer_stuck_for().is_some_and(|stuck| stuck >= HUNG_COMMIT);
+        if is_hung || began.elapsed() >= CLOSE_STORE_TIMEOUT {
+            return Err(Error::DiskHangs);
+        }
+        tracing::warn!("waiting for the disk to close the store");
     }
 }

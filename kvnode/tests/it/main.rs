@@ -5,6 +5,7 @@
 //! at a time, so that tests do not disturb each other's timing. `architecture` and `dependencies` only read the sources
 //! and manifests.
 
+mod addresses;
 mod architecture;
 mod bad_input;
 mod balancers;
@@ -23,6 +24,7 @@ mod failover;
 mod faults;
 mod full_disk;
 mod health;
+mod hung_disk;
 mod identity;
 mod keep_alive;
 mod linearizability;
@@ -41,6 +43,8 @@ mod retries;
 mod ring_changes;
 mod roll;
 mod rollback;
+mod running_nodes;
+mod shell_host;
 mod sources;
 mod tombstone_gc;
 mod updates;

@@ -48,7 +48,8 @@ fn no_ring_condition(facts: &Facts) -> Condition {
     let names_with_ring = format_names(members_with_ring);
     let (texts, advice) = if names_with_ring.is_empty() {
         let texts = ("no ring was formed yet".to_owned(), "the nodes were not bootstrapped".to_owned());
-        (texts, advice("form the ring", &["kvctl cluster up"]))
+        let action = "restart one node with --bootstrap and the names of all nodes, or form the ring with kvctl";
+        (texts, advice(action, &["kvctl cluster up"]))
     } else {
         let texts =
             (format!("{observer} is not in the ring"), "it can neither serve nor assess the cluster".to_owned());

@@ -25,3 +25,10 @@ async fn dashboard_needs_no_token_and_allows_only_its_own_origin() {
         "location: ui/"
     );
 }
+
+#[tokio::test]
+async fn root_path_points_to_the_dashboard() {
+    let api = api(&FakeNode::default(), Limits::default());
+    let root = send_request(&api, "GET /", &[("authorization", OMIT_HEADER)], "").await;
+    assert!(root.status == 404 && root.text().contains("/ui/"), "{}", root.text());
+}

@@ -280,7 +280,7 @@ pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
 /// Returns why this node is not a member of a ring; `None` if it is one.
 fn describe_ring_failure(status: &StatusState) -> Option<String> {
     let ring = status.replica.ring();
-    let no_ring = "no ring yet; form it with kvctl cluster up, or with kvnode --bootstrap";
+    let no_ring = "no ring yet; form it with kvctl cluster up, or with kvnode --bootstrap and the names of all nodes";
     let not_member = "this node is in no partition's replica set";
     let awaits_rebuild = "this node cannot serve until its store is rebuilt; if the rebuild does not start: kvctl ring \
         force-recover --dry-run";

@@ -182,6 +182,12 @@ impl TcpStream {
         TCP.with_borrow_mut(|tcp| tcp.pipes.get_mut(&(self.read_pipe ^ 1)).map(|pipe| pipe.expires_at = Some(at)));
     }
 
+    /// Returns the current host's address. Connections have no simulated ports.
+    #[doc(hidden)]
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(SocketAddr::from((Host::current().ip(), 0)))
+    }
+
     /// The host at the other end.
     #[must_use]
     pub fn peer(&self) -> Host {
