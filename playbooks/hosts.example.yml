@@ -14,6 +14,8 @@ all:
   vars:
     # root, or a user with passwordless sudo.
     ansible_user: root
+    # Without keepalives, a host that goes silent holds up the whole play.
+    ansible_ssh_extra_args: -o ServerAliveInterval=5 -o ServerAliveCountMax=3
 
     kvstore_cluster: shop
     kvstore_node: "{{ inventory_hostname }}"
@@ -21,7 +23,7 @@ all:
     kvstore_address: "{{ ansible_host }}"
     kvstore_client_cidrs: [192.0.2.0/24]
     kvstore_monitoring_cidrs: [192.0.2.20/32]
-    # The firewall guards only kvstore's ports. `host` closes all other ports too, except ssh.
+    # The firewall guards only kvstore's ports, also on the Prometheus host. `host` closes all other ports too, except ssh.
     kvstore_firewall_scope: own-ports
 
     kvstore_program_file: "{{ inventory_dir }}/kvnode"

@@ -244,7 +244,7 @@ mod tests {
         insta::assert_snapshot!(lines.into_iter().collect::<Vec<_>>().join("\n"), @r#"
         ansible_host: "192.0.2.11"
         ansible_port: 22
-        ansible_ssh_common_args: "-o BatchMode=yes -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=/s/hosts/ssh/known_hosts -o ControlPath=/s/hosts/ssh/25c97f96 -o IdentitiesOnly=yes"
+        ansible_ssh_common_args: "-o ConnectTimeout=10 -o ServerAliveInterval=5 -o ServerAliveCountMax=3 -o BatchMode=yes -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=/s/hosts/ssh/known_hosts -o ControlMaster=auto -o ControlPersist=60s -o ControlPath=/s/hosts/ssh/25c97f96 -o IdentitiesOnly=yes"
         ansible_ssh_private_key_file: "~/.ssh/id"
         ansible_user: "root"
         kvstore_address: "192.0.2.11"

@@ -41,20 +41,11 @@ const STDERR_GRACE: Duration = Duration::from_millis(200);
 const SSH_FAILED: i32 = 255;
 /// Maximum concurrent commands through jump hosts. By default sshd starts to drop connections at 10 unfinished logins.
 const MAX_THROUGH_JUMP: usize = 8;
-/// Options of every call: no terminal, timeouts for dead hosts, and connection sharing.
-const BASE_OPTIONS: [&str; 11] = [
-    "-T",
-    "-o",
-    "ConnectTimeout=10",
-    "-o",
-    "ServerAliveInterval=5",
-    "-o",
-    "ServerAliveCountMax=3",
-    "-o",
-    "ControlMaster=auto",
-    "-o",
-    "ControlPersist=60s",
-];
+/// Options of every connection, also those of Ansible and to a jump host. A silent host is given up within 20 s, and
+/// nothing prompts, which would block forever.
+const UNATTENDED_OPTIONS: [&str; 4] =
+    ["ConnectTimeout=10", "ServerAliveInterval=5", "ServerAliveCountMax=3", "BatchMode=yes"];
+const SHARING_OPTIONS: [&str; 2] = ["ControlMaster=auto", "ControlPersist=60s"];
 
 /// A failure to run a command on a host.
 #[derive(Debug, thiserror::Error)]
@@ -192,7 +183,7 @@ impl Ssh {
         let mut command = Command::new(&self.binary);
         let jump = self.jumps.get(&host.node.name);
         let socket = Some(socket_name(host, jump));
-        command.args(BASE_OPTIONS).args(connection_options(&self.dir, socket, self.host_keys, self.key_file.is_some()));
+        command.arg("-T").args(connection_options(&self.dir, socket, self.host_keys, self.key_file.is_some()));
         if let Some(jump) = jump {
             command.args(proxy_options(&self.dir, self.host_keys, self.key_file.as_deref(), jump));
         }
@@ -232,7 +223,7 @@ fn proxy_options(dir: &Path, host_keys: HostKeyPolicy, key_file: Option<&str>, j
 
 /// Returns the words of an ssh command with all options for the jump host, but no destination.
 fn jump_login(dir: &Path, host_keys: HostKeyPolicy, key_file: Option<&str>, jump: &JumpHost) -> Vec<String> {
-    let mut words = vec![NAME.to_owned(), "-o".to_owned(), "ConnectTimeout=10".to_owned()];
+    let mut words = vec![NAME.to_owned()];
     words.extend(batch_options(dir, host_keys).into_iter().flat_map(|option| ["-o".to_owned(), option]));
     let port = jump.port.map(|port| port.to_string());
     for (flag, value) in [("-i", key_file), ("-p", port.as_deref()), ("-l", jump.user.as_deref())] {
@@ -244,8 +235,7 @@ fn jump_login(dir: &Path, host_keys: HostKeyPolicy, key_file: Option<&str>, jump
 }
 
 fn batch_options(dir: &Path, host_keys: HostKeyPolicy) -> Vec<String> {
-    // A prompt would block forever.
-    let mut options = vec!["BatchMode=yes".to_owned()];
+    let mut options = UNATTENDED_OPTIONS.map(str::to_owned).to_vec();
     match host_keys {
         HostKeyPolicy::Known => options.push("StrictHostKeyChecking=yes".to_owned()),
         HostKeyPolicy::AcceptNew => {
@@ -271,6 +261,7 @@ fn socket_name(host: &Host, jump: Option<&JumpHost>) -> String {
 /// Returns the `-o` arguments of a connection. `socket` is the file name in `dir` of the control socket that shares it.
 fn connection_options(dir: &Path, socket: Option<String>, host_keys: HostKeyPolicy, has_key_file: bool) -> Vec<String> {
     let mut options = batch_options(dir, host_keys);
+    options.extend(SHARING_OPTIONS.map(str::to_owned));
     // The control socket only saves handshakes, so it is left out if its path is too long for a Unix socket.
     if let Some(socket) = socket.map(|name| dir.join(name))
         && socket.as_os_str().len() <= MAX_SOCKET_PATH

@@ -47,7 +47,7 @@ async fn ssh_runs_in_batch_mode_with_timeouts() {
         spec.ssh.user = "admin".to_owned();
     });
     insta::assert_snapshot!(fake.run(OBSERVE).await.replace("\n-o\n", " -o "), @r#"
-    -T -o ConnectTimeout=10 -o ServerAliveInterval=5 -o ServerAliveCountMax=3 -o ControlMaster=auto -o ControlPersist=60s -o BatchMode=yes -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=DIR/state/hosts/ssh/known_hosts -o ControlPath=DIR/state/hosts/ssh/c215b930 -o IdentitiesOnly=yes
+    -T -o ConnectTimeout=10 -o ServerAliveInterval=5 -o ServerAliveCountMax=3 -o BatchMode=yes -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=DIR/state/hosts/ssh/known_hosts -o ControlMaster=auto -o ControlPersist=60s -o ControlPath=DIR/state/hosts/ssh/c215b930 -o IdentitiesOnly=yes
     -i
     /keys/id
     -p
@@ -91,7 +91,19 @@ async fn open_stderr_does_not_block_completion() {
 fn long_socket_path_disables_connection_sharing() {
     let far = PathBuf::from(format!("/{}", "far/".repeat(30)));
     let options = connection_options(&far, Some("a1".to_owned()), HostKeyPolicy::Known, false);
-    assert_eq!(options, ["-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=yes"]);
+    insta::assert_snapshot!(options.join(" "), @"-o ConnectTimeout=10 -o ServerAliveInterval=5 -o ServerAliveCountMax=3 -o BatchMode=yes -o StrictHostKeyChecking=yes -o ControlMaster=auto -o ControlPersist=60s");
+}
+
+#[test]
+fn ansible_gets_every_option_of_kvctl() {
+    let fake = fake_ssh("", |spec| spec.ssh.key_file = Some("/keys/id".to_owned()));
+    let host = &fake.hosts.hosts()[0];
+    let login = fake.ssh.login(host);
+    let words: Vec<_> = login.as_std().get_args().map(|word| word.to_string_lossy().into_owned()).collect();
+    let own: Vec<_> = words.windows(2).filter(|pair| pair[0] == "-o").flatten().cloned().collect();
+
+    let dir = ClusterDir::new(&fake.dir.path().join("state"), fake.hosts.cluster());
+    assert_eq!(common_options(&dir, &fake.hosts, &host.node.name), own);
 }
 
 #[test]
@@ -114,5 +126,5 @@ fn a_jump_host_gets_the_key_and_the_known_hosts() {
     let hosts = Hosts::parse_with(spec, setup).expect("possible");
     let options =
         common_options(&ClusterDir::new(Path::new("/s"), hosts.cluster()), &hosts, &hosts.hosts()[0].node.name);
-    insta::assert_snapshot!(options.last().expect("an option"), @"ProxyCommand=ssh -o ConnectTimeout=10 -o BatchMode=yes -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=/s/hosts/ssh/known_hosts -i '/my keys/100%%' -p 2222 -l me -W '[%h]:%p' gate");
+    insta::assert_snapshot!(options.last().expect("an option"), @"ProxyCommand=ssh -o ConnectTimeout=10 -o ServerAliveInterval=5 -o ServerAliveCountMax=3 -o BatchMode=yes -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=/s/hosts/ssh/known_hosts -i '/my keys/100%%' -p 2222 -l me -W '[%h]:%p' gate");
 }
