@@ -67,7 +67,8 @@ def observe(desired):
     with ThreadPoolExecutor(len(desired["nodes"])) as pool:
         answers = pool.map(lambda name: ask(name, desired), desired["nodes"])
         views = dict(zip(desired["nodes"], answers))
-    reasons = {name: reason for name, view in views.items() if (reason := missing(view, desired))}
+    verdicts = {name: missing(view, desired) for name, view in views.items()}
+    reasons = {name: reason for name, reason in verdicts.items() if reason}
     epochs = {view["epoch_hash"] for view in views.values() if not isinstance(view, str)}
     if not reasons and len(epochs) > 1:
         reasons["the ring"] = "is not the same on all nodes"
