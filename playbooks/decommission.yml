@@ -42,7 +42,7 @@
           ansible.builtin.import_role:
             name: node_exporter
             tasks_from: remove.yml
-          when: kvstore_node_exporter | default(true) | bool and 'exporter' in kvstore_host_installed
+          when: kvstore_node_exporter | default(true) | bool
       always:
         - name: Remove the firewall
           ansible.builtin.import_role:

@@ -12,6 +12,7 @@ mod background;
 mod by_hand;
 mod changing;
 mod cluster;
+mod data;
 #[path = "../machine/host.rs"]
 mod host;
 #[path = "../machine/lab.rs"]
@@ -23,6 +24,7 @@ mod needs;
 mod occupied;
 mod operator;
 mod recovery;
+mod released;
 mod remote;
 mod signals;
 mod steps;
@@ -96,27 +98,39 @@ fn playbooks_bootstrap_operate_and_decommission_hosts() {
     steps::decommissioning_leaves_nothing(&cluster, &before);
 }
 
+/// Runs a scenario on new machines, with the usual system and Ansible.
+fn run_on(machines: &[[&'static str; 2]], scenario: fn(&HostsCluster)) {
+    if can_run() {
+        scenario(&HostsCluster::boot_with(&needs::base_rootfs(), &cluster::ansible_bin_dir(), machines));
+    }
+}
+
 #[test]
 fn lifecycle_leaves_an_occupied_host_as_it_was() {
-    if can_run() {
-        occupied::run_all(&HostsCluster::boot_with(
-            &needs::base_rootfs(),
-            &cluster::ansible_bin_dir(),
-            &occupied::MACHINES,
-        ));
-    }
+    run_on(&occupied::MACHINES, occupied::run_all);
+}
+
+#[test]
+fn data_script_finds_the_store_and_touches_no_other_file() {
+    run_on(&occupied::MACHINES, data::run_all);
+}
+
+#[test]
+#[ignore = "deep: machines"]
+fn deletion_names_the_data_on_a_missing_disk() {
+    run_on(&occupied::MACHINES, occupied::delete_without_the_disk);
+}
+
+#[test]
+#[ignore = "deep: machines"]
+fn plays_of_release_0_5_0_work_with_these_roles() {
+    run_on(&released::MACHINES, released::run_all);
 }
 
 #[test]
 #[ignore = "deep: machines"]
 fn installed_collection_survives_mistakes_and_removes_only_its_own() {
-    if can_run() {
-        recovery::run_all(&HostsCluster::boot_with(
-            &needs::base_rootfs(),
-            &cluster::ansible_bin_dir(),
-            &recovery::MACHINES,
-        ));
-    }
+    run_on(&recovery::MACHINES, recovery::run_all);
 }
 
 #[test]

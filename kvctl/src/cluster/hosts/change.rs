@@ -7,17 +7,16 @@ use std::time::Duration;
 
 use infra::hosts::{Host, Hosts};
 use infra::topology::{NodeName, TopologyNode};
-use serde_json::{Value, json};
 
 use super::absent::AbsentHosts;
+use super::decommission::{self, DecommissionScope};
 use super::failure;
 use super::observation::{self, HostObservation, is_set_up};
-use super::progress::AnsibleDisplay;
 use super::target::HostsTarget;
 use crate::cluster::layout::invalid_spec_error;
 use crate::cluster::ring::resize::{DesiredRing, ResizePlan, RingResizer};
 use crate::error::CommandError;
-use crate::provider::hosts::ansible::{AnsibleWorkspace, Playbook};
+use crate::provider::hosts::ansible::AnsibleWorkspace;
 use crate::provider::hosts::ssh::{Error, RemoteCommand, Ssh};
 use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
@@ -128,13 +127,9 @@ impl HostChange {
             }
         }
 
-        let nodes_to_clean: Vec<String> =
-            self.reachable_leaving.iter().map(|host| host.node.name.to_string()).collect();
-        if !nodes_to_clean.is_empty() {
-            let display = AnsibleDisplay::new(session, &self.reachable_leaving);
-            let playbook = cleanup_playbook(&nodes_to_clean);
-            let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
-            display.end(result.as_ref().ok());
+        if !self.reachable_leaving.is_empty() {
+            let scope = DecommissionScope::LeavingHosts;
+            let result = decommission::run(session, workspace, &self.reachable_leaving, scope, DEFAULT_TIMEOUT).await;
             result.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
         }
 
@@ -187,31 +182,6 @@ fn group_leaving_hosts<'a>(
         }
     }
     Ok(LeavingHosts { reachable, still_set_up, lost })
-}
-
-/// Returns the playbook that removes kvnode and its data from the hosts of the leaving `nodes`.
-fn cleanup_playbook(nodes: &[String]) -> Playbook<'_> {
-    let variables = decommission_variables(DecommissionScope::LeavingHosts);
-    Playbook { name: "decommission.yml", only: nodes, variables, check: false, limit: DEFAULT_TIMEOUT }
-}
-
-/// The hosts that `decommission.yml` cleans.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum DecommissionScope {
-    LeavingHosts,
-    WholeCluster,
-}
-
-/// Returns the variables of `decommission.yml`.
-pub(super) fn decommission_variables(scope: DecommissionScope) -> Value {
-    json!({
-        "kvstore_whole_cluster": scope == DecommissionScope::WholeCluster,
-        "kvstore_delete_data": true,
-        // kvctl has already checked that the ring no longer needs the data.
-        "kvstore_accept_data_loss": true,
-        // This makes the playbook remove the firewall, even if cluster.yaml has since disabled it.
-        "kvstore_firewall": true,
-    })
 }
 
 /// Returns the reason that a leaving host cannot be cleaned, if there is one.

@@ -101,10 +101,14 @@ fn check_host(observed: &HostObservation<'_>, now: i64) -> Vec<DoctorCheck> {
 }
 
 fn check_facts(host: &Host, facts: &HostFacts, now: i64) -> Vec<DoctorCheck> {
+    let disk_fix = match facts.unmounted_volume {
+        Some(_) => "attach the volume, then run: kvctl cluster up",
+        None => "nodes refuse writes when it is nearly full: make room",
+    };
     [
         ("service", grade_service(facts), "see its log: kvctl logs; start it: kvctl cluster up"),
         ("clock", grade_clock(facts), "synchronize the clock with chrony or systemd-timesyncd"),
-        ("disk", grade_disk(facts), "nodes refuse writes when it is nearly full: make room"),
+        ("disk", grade_disk(facts), disk_fix),
         ("certificate", grade_certificate(facts, now), "kvctl certs renew"),
     ]
     .into_iter()
@@ -170,6 +174,9 @@ fn grade_clock(facts: &HostFacts) -> (CheckGrade, String) {
 }
 
 fn grade_disk(facts: &HostFacts) -> (CheckGrade, String) {
+    if let Some(volume) = &facts.unmounted_volume {
+        return (CheckGrade::Fail, format!("is not mounted at {volume}"));
+    }
     let Some(disk) = facts.disk else { return (CheckGrade::Unknown, "the host did not report it".to_owned()) };
     // Assume the daemon's default disk floor.
     let grade = disk_grade(disk.free, DiskFloor::DEFAULT.of(disk.total));

@@ -120,3 +120,9 @@ fn a_node_that_is_cut_off_is_named() {
     let check = check_peer_connectivity(&views);
     insta::assert_snapshot!(render(&[check]), @"Fail who sees whom: a1 has no connection to b1; a1 has never heard of c1; b1 sees a1 as dead; b1 has never heard of c1; c1 does not answer");
 }
+
+#[test]
+fn unmounted_volume_is_named() {
+    let facts = HostFacts { disk: None, unmounted_volume: Some("/srv/disk".to_owned()), ..healthy_facts() };
+    assert_eq!(grade_disk(&facts), (CheckGrade::Fail, "is not mounted at /srv/disk".to_owned()));
+}

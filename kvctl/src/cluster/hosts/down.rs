@@ -7,20 +7,20 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use infra::hosts::Host;
+use infra::hosts::{DEFAULT_DATA_DIR, Host};
 
 use super::absent::AbsentHosts;
-use super::change::{DecommissionScope, decommission_variables, exclude_lost_hosts, stop_node};
-use super::progress::AnsibleDisplay;
+use super::change::{exclude_lost_hosts, stop_node};
+use super::decommission::{self, DecommissionScope};
 use super::target::HostsTarget;
 use super::up::find_ansible;
 use super::{failure, observation};
-use crate::cluster::lifecycle::down_report::{DownReport, print_report};
+use crate::cluster::lifecycle::down_report::{DownReport, KeptData, print_report};
 use crate::cluster::options::DownOptions;
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::hosts::ansible::{AnsibleWorkspace, Playbook};
+use crate::provider::hosts::ansible::AnsibleWorkspace;
 use crate::provider::hosts::facts::{HostFacts, SystemdService};
 use crate::provider::hosts::inventory;
 use crate::provider::hosts::ssh::Ssh;
@@ -45,15 +45,19 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, options: &DownO
 
     let lock = target.dir.lock()?;
     let DownHosts { reachable, absent } = observe(target, &ssh, options).await?;
-    let hosts: Vec<Host> = reachable.into_iter().map(|(host, _)| host.clone()).collect();
+    let hosts: Vec<Host> = reachable.iter().map(|(host, _)| (*host).clone()).collect();
     let stopped = stop_nodes(session, &ssh, &hosts).await?;
+
+    let mut data_kept = Vec::new();
     // Given an empty list, Ansible would run on all hosts.
     if options.delete_data && !hosts.is_empty() {
-        decommission(session, target, &hosts, options).await?;
+        warn_of_missing_stores(session, &reachable);
+        data_kept = clean_hosts(session, target, &hosts, options).await?;
     }
-    fail_or_warn_if_absent(session, &absent, options)?;
+    fail_or_warn_if_absent(session, &absent, options, &data_kept)?;
 
     if options.delete_data {
+        data_kept.extend(data_of_skipped_hosts(target, &hosts));
         target.dir.remove(&lock)?;
         let mut contexts = Contexts::load(&session.settings.state_dir)?;
         contexts.remove(cluster.as_str());
@@ -61,9 +65,27 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, options: &DownO
     }
     drop(lock);
 
-    let report =
-        DownReport { cluster: cluster.to_string(), stopped, killed: Vec::new(), data_deleted: options.delete_data };
+    let data_deleted = options.delete_data && data_kept.is_empty();
+    let report = DownReport { cluster: cluster.to_string(), stopped, killed: Vec::new(), data_deleted, data_kept };
     print_report(session, &report)
+}
+
+/// A store that was moved without a change of `data_dir` cannot be found.
+fn warn_of_missing_stores(session: &Session, reachable: &[(&Host, HostFacts)]) {
+    for (host, facts) in reachable {
+        if facts.lacks_store && observation::is_set_up(facts) {
+            let node = &host.node.name;
+            session.ui.warn(format!("warning: {node} has no store in its data directory; if you moved it, it stays"));
+        }
+    }
+}
+
+fn data_of_skipped_hosts(target: &HostsTarget, cleaned: &[Host]) -> Vec<KeptData> {
+    let data_of = |host| {
+        let path = target.hosts.data_dir(host);
+        KeptData::new(host, path.as_deref().unwrap_or(DEFAULT_DATA_DIR), "its host was skipped")
+    };
+    target.hosts.hosts().iter().filter(|host| !cleaned.contains(host)).map(data_of).collect()
 }
 
 /// Stops the nodes of all hosts in parallel, and returns the names of those that were running.
@@ -106,7 +128,12 @@ async fn observe<'a>(target: &'a HostsTarget, ssh: &Ssh, options: &DownOptions) 
 }
 
 /// Fails if a host is absent, or only warns if the operator has given such hosts up.
-fn fail_or_warn_if_absent(session: &Session, absent: &AbsentHosts, options: &DownOptions) -> Result<(), CommandError> {
+fn fail_or_warn_if_absent(
+    session: &Session,
+    absent: &AbsentHosts,
+    options: &DownOptions,
+    data_kept: &[KeptData],
+) -> Result<(), CommandError> {
     if absent.is_empty() {
         return Ok(());
     }
@@ -118,6 +145,8 @@ fn fail_or_warn_if_absent(session: &Session, absent: &AbsentHosts, options: &Dow
 
     let outcome = if options.dry_run {
         "nothing was changed"
+    } else if !data_kept.is_empty() {
+        "kvnode was removed from the other hosts, but not all of its data; the state directory is kept"
     } else if options.delete_data {
         "kvnode and its data were removed from the other hosts; the state directory is kept"
     } else {
@@ -127,30 +156,21 @@ fn fail_or_warn_if_absent(session: &Session, absent: &AbsentHosts, options: &Dow
     Err(absent.report(outcome).hint(advice))
 }
 
-/// Runs the playbook that removes kvnode and its data from `hosts`.
-async fn decommission(
+/// Runs the playbook that removes kvnode and its data from `hosts`. Returns the data that stays.
+async fn clean_hosts(
     session: &Session,
     target: &HostsTarget,
     hosts: &[Host],
     options: &DownOptions,
-) -> Result<(), CommandError> {
+) -> Result<Vec<KeptData>, CommandError> {
     let binary = find_ansible(session, options.tools.ansible.as_deref()).await?;
     let inventory = inventory::from_hosts(&target.dir, &target.hosts, &target.state).file();
     let workspace = AnsibleWorkspace::prepare(&target.dir, binary, &inventory);
     let workspace = workspace.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
 
-    let display = AnsibleDisplay::new(session, hosts);
-    let only: Vec<String> = hosts.iter().map(|host| host.node.name.to_string()).collect();
-    let playbook = Playbook {
-        name: "decommission.yml",
-        only: &only,
-        variables: decommission_variables(DecommissionScope::WholeCluster),
-        check: false,
-        limit: options.timeout.unwrap_or(DEFAULT_TIMEOUT),
-    };
-    let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
-    display.end(result.as_ref().ok());
-    result.map(drop).map_err(|error| failure::from_ansible(error, RESUME_HINT))
+    let limit = options.timeout.unwrap_or(DEFAULT_TIMEOUT);
+    let result = decommission::run(session, &workspace, hosts, DecommissionScope::WholeCluster, limit).await;
+    result.map_err(|error| failure::from_ansible(error, RESUME_HINT))
 }
 
 /// Prints the steps of `down` in their real order, and fails where an absent host would stop it. Returns
@@ -170,10 +190,16 @@ async fn dry_run(
         session.ui.line(format!("would stop {} ({})", host.node.name, host.ssh_host))?;
     }
     if delete_data {
+        warn_of_missing_stores(session, &reachable);
+        for (host, facts) in &reachable {
+            if let Some(volume) = &facts.unmounted_volume {
+                session.ui.line(format!("would try to mount {volume} on {}", host.node.name))?;
+            }
+        }
         let except = if absent.is_empty() { String::new() } else { format!(" except {}", absent.names()) };
         session.ui.line(format!("would remove kvnode and its data from every host{except}"))?;
     }
-    fail_or_warn_if_absent(session, &absent, options)?;
+    fail_or_warn_if_absent(session, &absent, options, &[])?;
     if delete_data {
         session.ui.line(format!("would delete {}", target.dir.root().display()))?;
     }

@@ -11,12 +11,11 @@ use sha2::{Digest, Sha256};
 
 use super::failure;
 use super::target::HostsTarget;
-use crate::cluster::lifecycle::lost_data::LostData;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::binary_check;
 use crate::provider::digest::sha256;
-use crate::provider::hosts::facts::{self, HostFacts, SystemdService};
+use crate::provider::hosts::facts::{self, HostFacts};
 use crate::provider::hosts::ssh::{Error, Ssh};
 use crate::session::Session;
 use crate::state::{ClusterDir, rotation, secrets};
@@ -36,7 +35,7 @@ pub(super) fn ssh_client(session: &Session, target: &HostsTarget) -> Result<Ssh,
 /// Gathers the facts of all hosts in parallel.
 pub(super) async fn observe<'a>(ssh: &Ssh, hosts: &'a Hosts) -> Vec<HostObservation<'a>> {
     let observations = hosts.hosts().iter().map(|host| async move {
-        HostObservation { host, facts: facts::observe_with_data_dir(ssh, host, hosts.data_dir(host).as_deref()).await }
+        HostObservation { host, facts: facts::observe_as_specified(ssh, hosts, host).await }
     });
     join_all(observations).await
 }
@@ -71,23 +70,13 @@ pub(super) fn refuse_unmanaged<'a>(
                     "nothing was changed; if the host belongs to this cluster, put the cluster's secrets in {}",
                     target.dir.root().display()
                 ))
-                .hint("if the host belongs to another cluster, remove it there: kvctl cluster down --delete-data"));
+                .hint(
+                    "if the host belongs to another cluster, remove it there: kvctl cluster down NAME --delete-data",
+                ));
         }
         managed.push((host, facts));
     }
     Ok(managed)
-}
-
-/// Detects that a cluster that once formed a ring has lost its data: no host has a store on disk or a running node.
-/// A running node may still hold the data, so that case is left to `lifecycle::startup`, which asks the node.
-pub(super) fn find_lost_data(target: &HostsTarget, observations: &[HostObservation<'_>]) -> Option<LostData> {
-    let is_empty = |facts: &HostFacts| facts.lacks_store && !facts.service.as_ref().is_some_and(SystemdService::runs);
-    let is_lost =
-        target.state.formed && observations.iter().all(|observed| observed.facts.as_ref().is_ok_and(is_empty));
-    if !is_lost {
-        return None;
-    }
-    Some(LostData::new(&target.dir, "no host has a store in its data directory, or its volume is not mounted"))
 }
 
 /// Refuses a binary that one of the observed hosts cannot run.

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::absent::{AbsentHost, AbsentHosts};
 use super::change::HostChange;
+use super::lost_data::{self, DataEvidence};
 use super::observation::{self, is_set_up};
 use super::progress::{AnsibleDisplay, strip_role};
 use super::target::HostsTarget;
@@ -76,7 +77,7 @@ pub(super) async fn run(
     partitions::warn_for_topology(session, target.desired.topology());
     let ssh = observation::ssh_client(session, target)?;
     let observations = observation::observe(&ssh, &target.hosts).await;
-    if let Some(lost) = observation::find_lost_data(target, &observations) {
+    if let DataEvidence::Lost(lost) = lost_data::assess(target, &observations) {
         lost.warn(session);
     }
 
@@ -100,6 +101,9 @@ pub(super) async fn run(
     };
 
     let rows = plan_rows(target, &change, &managed, &pending_tasks, &inspections);
+    if rows.iter().any(|row| !row.installs.is_empty()) {
+        warn_of_prometheus_firewall(session, &target.desired);
+    }
 
     let exit = show(session, target, rows, &change.preview_resize(target.state.formed).await)?;
     warn_of_absent_hosts(session, &change.absent);
@@ -127,6 +131,16 @@ fn plan_rows(
     rows.extend(change.absent.all().iter().map(absent_row));
     rows.extend(target.leaving().map(|host| leaving_row(host, &change.lost)));
     rows
+}
+
+/// The Prometheus host is in the operator's own inventory, so `cluster.yaml` does not set its firewall's scope.
+fn warn_of_prometheus_firewall(session: &Session, hosts: &Hosts) {
+    if hosts.setup().firewall_scope == Some(FirewallScope::OwnPorts) && !hosts.draft().monitoring_cidrs.is_empty() {
+        session.ui.warn(
+            "warning: firewall_scope covers only the nodes; on a separate Prometheus host, prometheus.yml drops all \
+             other traffic unless you set kvstore_firewall_scope to own-ports for that host",
+        );
+    }
 }
 
 fn warn_of_absent_hosts(session: &Session, absent: &AbsentHosts) {
@@ -190,7 +204,7 @@ async fn run_check_mode(
 
     let display = AnsibleDisplay::new(session, target.desired.hosts());
     let playbook = Playbook { name: "bootstrap.yml", only, variables: Value::Null, check: true, limit: CHECK_TIMEOUT };
-    let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
+    let result = display.run(&workspace, &playbook, |_| {}).await;
     let result = result.map_err(|error| failure::from_ansible(error, UNCHANGED))?;
 
     let mut changes: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -204,6 +218,8 @@ async fn run_check_mode(
 fn staying_row(host: &Host, facts: &HostFacts, changes: &BTreeMap<String, Vec<String>>) -> HostPlanRow {
     let (action, because) = if !is_set_up(facts) {
         ("set up", format!("{}; it is not a node yet", facts.system))
+    } else if let Some(volume) = &facts.unmounted_volume {
+        ("start", format!("its volume at {volume} is not mounted"))
     } else if let Some(service) = &facts.service
         && !service.runs()
     {

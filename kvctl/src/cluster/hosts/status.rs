@@ -41,6 +41,8 @@ pub(crate) struct HostStatusRow {
     clock_uncertainty_milliseconds: Option<f64>,
     disk_free_bytes: Option<u64>,
     disk_free_percent: Option<u64>,
+    /// The mount point of the volume that the node waits for.
+    unmounted_volume: Option<String>,
     certificate_days: Option<i64>,
     version: Option<String>,
     /// Whether the installed binary differs from the running one.
@@ -58,6 +60,11 @@ pub(super) async fn run(session: &Session, target: &HostsTarget) -> Result<Exit,
         assessment.draw(session)?;
         session.ui.line("")?;
         session.ui.line(render_table(&rows))?;
+        for row in &rows {
+            if let Some(volume) = &row.unmounted_volume {
+                session.ui.line(format!("{} waits for its data volume, which is not mounted at {volume}", row.node))?;
+            }
+        }
     }
     Ok(status::verdict_exit_code(&assessment))
 }
@@ -136,6 +143,7 @@ fn host_row(observed: &HostObservation<'_>, now: i64) -> HostStatusRow {
         clock_uncertainty_milliseconds: clock.map(|clock| clock.uncertainty.as_secs_f64() * 1000.0),
         disk_free_bytes: disk.map(|disk| disk.free),
         disk_free_percent: disk.map(crate::provider::hosts::facts::HostDisk::free_percent),
+        unmounted_volume: facts.and_then(|facts| facts.unmounted_volume.clone()),
         certificate_days: facts
             .and_then(|facts| facts.certificate_end)
             .map(|end| (end - now).div_euclid(SECONDS_PER_DAY)),

@@ -18,7 +18,7 @@ use super::change::{DEFAULT_TIMEOUT, HostChange, RESUME_HINT};
 use super::progress::AnsibleDisplay;
 use super::requirements::{self, Inspections};
 use super::target::{HostsTarget, read, resolve};
-use super::{access, credentials, failure, observation};
+use super::{access, credentials, failure, lost_data, observation};
 use crate::advice::quote_path;
 use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::startup::ClusterStartup;
@@ -125,7 +125,7 @@ fn warn_if_api_certificate_toggled(session: &Session, target: &HostsTarget) {
     }
 }
 
-/// Observes the hosts and runs the checks that can fail before anything is changed.
+/// Observes the hosts and runs the checks that can fail before anything is installed or started.
 async fn observe_all(
     session: &Session,
     target: &HostsTarget,
@@ -135,9 +135,7 @@ async fn observe_all(
     let task = session.ui.progress().task("hosts");
     task.waiting("connecting over ssh");
     let observations = observation::observe(ssh, &target.hosts).await;
-    if let Some(data_loss) = observation::find_lost_data(target, &observations) {
-        data_loss.require_consent(session).inspect_err(|_| task.failed(""))?;
-    }
+    let data_evidence = lost_data::assess(target, &observations);
 
     let (change, staying) = HostChange::classify(target, observations)?;
     let managed = observation::refuse_unmanaged(target, staying).inspect_err(|_| task.failed(""))?;
@@ -145,6 +143,9 @@ async fn observe_all(
     let unreached_staying = change.absent.all().len();
     let unreached = unreached_leaving + unreached_staying;
     task.done(&format!("{} reached", target.hosts.hosts().len() - unreached));
+
+    // This may mount volumes, so it comes after the check that the hosts are ours.
+    lost_data::require_data(session, ssh, target, data_evidence).await?;
 
     let binary = select_binary(session, target, options.binary)?;
     observation::check_binary_compatible(&binary, managed.iter().map(|(host, facts)| (*host, facts)))?;
@@ -320,7 +321,7 @@ impl HostsUpRun<'_> {
         // kvctl waits for the ring itself, and can name what blocks it.
         let variables = json!({ "kvstore_wait_for_ring": false });
         let playbook = Playbook { name: "bootstrap.yml", only: &only, variables, check: false, limit };
-        let result = workspace.run(&playbook, &mut |event| display.handle_event(event)).await;
+        let result = display.run(workspace, &playbook, |_| {}).await;
         display.end(result.as_ref().ok());
         result.map_err(|error| failure::from_ansible(error, RESUME_HINT))
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use infra::topology::{Topology, TopologyNode};
 
-use super::target;
+use super::{data, target};
 use crate::cluster::lifecycle::down_report::{DownReport, print_report};
 use crate::cluster::options::DownOptions;
 use crate::cluster::request::ClusterRequest;
@@ -58,6 +58,9 @@ pub(crate) async fn run(
 
     delete_process_records(&dir, &topology);
     if options.delete_data {
+        for node in topology.nodes() {
+            data::delete(&dir, &node.name)?;
+        }
         dir.remove(&lock)?;
         let mut contexts = Contexts::load(&session.settings.state_dir)?;
         contexts.remove(dir.cluster().as_str());
@@ -80,6 +83,7 @@ fn build_report(
         stopped: Vec::new(),
         killed: Vec::new(),
         data_deleted: options.delete_data,
+        data_kept: Vec::new(),
     };
     let mut failure = None;
     for ((node, _), outcome) in running.iter().zip(outcomes) {

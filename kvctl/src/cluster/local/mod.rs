@@ -3,6 +3,7 @@
 //! `target` loads the cluster and `report` prints how to use it. Most other files are one operation each.
 
 mod checks;
+mod data;
 mod disruptions;
 mod down;
 mod logs;

@@ -16,7 +16,7 @@ use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 
 use super::target::{self, LocalTarget};
-use super::{down, lost_data, plan, report};
+use super::{data, down, lost_data, plan, report};
 use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::seconds_since;
@@ -309,6 +309,7 @@ impl LocalUpRun<'_> {
         if let Some(record) = process::find_for_node(dir, &node.name) {
             down::stop(dir, node, &record, RESTART_GRACE, &self.progress).await?;
         }
+        data::delete(dir, &node.name)?;
         dir.remove_node(&node.name)?;
         secrets::remove_node_certificate(dir, &node.name)?;
 

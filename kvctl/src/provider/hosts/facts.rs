@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
-use infra::hosts::Host;
+use infra::hosts::{Host, Hosts};
 use kvnode_runtime::clock;
 
+use super::data::{self, with_data_script};
 use super::ssh::{Error, RemoteCommand, Ssh};
 use crate::provider::binary_check::MachinePlatform;
 use crate::provider::elf::{Architecture, Glibc};
@@ -37,10 +38,12 @@ pub struct HostFacts {
     pub authority: Option<String>,
     /// Expiry of the node's certificate, in seconds since 1970.
     pub certificate_end: Option<i64>,
-    /// The file system of the data directory.
+    /// The file system of the data directory, unless that is not mounted.
     pub disk: Option<HostDisk>,
     /// Whether the host reports that its data directory has no store.
     pub lacks_store: bool,
+    /// The mount point of the data's volume, if that is not mounted. Nothing is then known of the store.
+    pub unmounted_volume: Option<String>,
     /// Whether a time service reports the clock as synchronised.
     pub synchronised: bool,
     /// How far the host's clock is ahead of this machine's.
@@ -91,15 +94,20 @@ impl SystemdService {
 /// # Errors
 /// The host is unreachable, or the script fails.
 pub async fn observe(ssh: &Ssh, host: &Host) -> Result<HostFacts, Error> {
-    observe_with_data_dir(ssh, host, None).await
+    run_script(ssh, host, &[]).await
 }
 
-/// Like [`observe`]. On a host without a node's configuration, the store is looked for in `data_dir`.
-pub(crate) async fn observe_with_data_dir(ssh: &Ssh, host: &Host, data_dir: Option<&str>) -> Result<HostFacts, Error> {
+/// Like [`observe`], and also looks for the store where the specification puts it.
+pub(crate) async fn observe_as_specified(ssh: &Ssh, hosts: &Hosts, host: &Host) -> Result<HostFacts, Error> {
+    let arguments = data::script_arguments(hosts, host);
+    run_script(ssh, host, &arguments.each_ref().map(String::as_str)).await
+}
+
+async fn run_script(ssh: &Ssh, host: &Host, arguments: &[&str]) -> Result<HostFacts, Error> {
     let remote_command = RemoteCommand {
         what: "be inspected",
-        script: SCRIPT,
-        arguments: data_dir.as_slice(),
+        script: &with_data_script(SCRIPT),
+        arguments,
         input: None,
         limit: SCRIPT_TIMEOUT,
     };
@@ -138,6 +146,7 @@ impl HostFacts {
             certificate_end: value("certificate").and_then(|pem| certificates::expiry(&pem.replace('|', "\n")).ok()),
             disk: value("disk").as_deref().and_then(parse_disk),
             lacks_store: value("store").as_deref() == Some("none"),
+            unmounted_volume: value("unmounted"),
             synchronised: value("synchronised").is_some(),
             clock: value("clock").as_deref().and_then(|reported| clock_offset(reported, sent, received)),
         }
@@ -244,6 +253,7 @@ mod tests {
                 certificate_end: None,
                 disk: Some(HostDisk { total: 1_024_000, free: 409_600 }),
                 lacks_store: false,
+                unmounted_volume: None,
                 synchronised: true,
                 // Sent at 4.0, ran for 0.2 and received at 4.3: it finished at 4.25 ± 0.05.
                 clock: Some(ClockOffset { micros: 950_000, uncertainty: Duration::from_millis(50) }),
@@ -262,7 +272,8 @@ mod tests {
 
     #[test]
     fn the_script_runs_in_any_posix_shell() {
-        let output = std::process::Command::new("sh").args(["-c", SCRIPT]).output().expect("a shell");
+        let output =
+            std::process::Command::new("sh").args(["-c", &with_data_script(SCRIPT)]).output().expect("a shell");
         let text = String::from_utf8_lossy(&output.stdout);
         let facts = HostFacts::parse(&text, 0, u64::MAX);
         assert!(facts.disk.is_some_and(|disk| disk.total > 0) && facts.clock.is_some(), "{text}");

@@ -25,13 +25,8 @@ credentials=/etc/kvstore/credentials
 if [ -f "$credentials/ca.pem" ]; then say authority "$(sha256sum <"$credentials/ca.pem" | cut -d' ' -f1)"; fi
 if [ -f "$credentials/certificate.pem" ]; then say certificate "$(tr '\n' '|' <"$credentials/certificate.pem")"; fi
 
-# The disk that holds the data, or would: the nearest folder that exists.
-store=$(sed -n 's/^data-dir = "\(.*\)"$/\1/p' /etc/kvstore/kvnode.toml 2>/dev/null)
-store=${store:-${1:-/var/lib/kvnode/data}}
-data=$store
-until [ -d "$data" ]; do data=$(dirname "$data"); done
-say disk "$(df -Pk "$data" | awk 'NR == 2 { print $2, $4 }')"
-if ! [ -e "$store/sled" ] && ! [ -e "$store/fjall" ]; then say store none; fi
+# The store and its disk. data.rs defines this function.
+data_sh action=find "$@"
 
 if [ -e /run/systemd/timesync/synchronized ] || chronyc -n tracking 2>/dev/null | grep -q 'Leap status *: Normal'; then
     say synchronised yes

@@ -1,16 +1,18 @@
 //! Asks a host whether it can be set up, what else filters its traffic, and whether it reaches its peers.
 //!
-//! The requirements are in the playbooks' `inspect.sh`, so `plan`, `up` and a run by hand agree. Nothing here changes a
-//! host.
+//! The requirements are in the playbooks' `inspect.sh` and `data.sh`, so `plan`, `up` and a run by hand agree. Nothing
+//! here changes a host.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
 use infra::hosts::{Host, Hosts};
 
+use super::data::{self, with_data_script};
 use super::ssh::{Error, RemoteCommand, Ssh};
 
-const SCRIPT: &str = include_str!("../../../../playbooks/roles/host/files/inspect.sh");
+const SCRIPT: &str =
+    concat!("data_sh action=check \"$@\"\n", include_str!("../../../../playbooks/roles/host/files/inspect.sh"));
 /// Timeout of the inspection script. It is long because dnf may have to fetch its metadata first.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(180);
 /// Connects from the address `$1` to all further arguments at once, and prints those that fail, each with the reason.
@@ -25,7 +27,7 @@ def attempt(peer):
         return "%s %s\n" % (peer, error.strerror or error)
 sys.stdout.writelines(ThreadPoolExecutor(64).map(attempt, sys.argv[2:]))' "$@""#;
 
-/// The parsed output of `inspect.sh`.
+/// The parsed output of both scripts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct HostInspection {
     /// Unmet requirements, each with its remedy.
@@ -70,7 +72,7 @@ impl HostInspection {
     }
 }
 
-/// Returns the arguments of `inspect.sh`, the same ones that the Ansible role `host` passes.
+/// Returns the arguments of both scripts, the same ones that the Ansible role `host` passes.
 /// An empty value means that the setting is not configured.
 fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 10] {
     let node = &host.node;
@@ -80,6 +82,7 @@ fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 10] {
     let exporter = if setup.node_exporter.unwrap_or(true) { "exporter" } else { "" };
     let extra_open_ports: Vec<String> =
         setup.firewall_more_rules.iter().map(|rule| format!("{}/{}", rule.protocol, rule.port)).collect();
+    let [own_volume, data_dir] = data::script_arguments(hosts, host);
     [
         format!("wants=node {firewall} {exporter}"),
         format!("address={}", node.api.ip()),
@@ -87,8 +90,8 @@ fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 10] {
         format!("dialed={}", host.ssh_host),
         format!("tcp={} {}", node.api.port(), node.peer.port()),
         format!("udp={}", node.gossip.port()),
-        format!("own_volume={}", hosts.own_volume(host).map(|own| own.to_string()).unwrap_or_default()),
-        format!("data_dir={}", hosts.data_dir(host).unwrap_or_default()),
+        own_volume,
+        data_dir,
         format!("scope={}", setup.firewall_scope.unwrap_or_default().word()),
         format!("open={}", extra_open_ports.join(" ")),
     ]
@@ -99,7 +102,7 @@ pub(crate) async fn inspect(ssh: &Ssh, hosts: &Hosts, host: &Host) -> Result<Hos
     let arguments = arguments.each_ref().map(String::as_str);
     let command = RemoteCommand {
         what: "be inspected",
-        script: SCRIPT,
+        script: &with_data_script(SCRIPT),
         arguments: &arguments,
         input: None,
         limit: SCRIPT_TIMEOUT,

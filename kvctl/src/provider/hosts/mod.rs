@@ -4,11 +4,12 @@
 //! facts, and `ansible` runs the playbooks with the `inventory`. `roll` restarts nodes using `service` and
 //! `credentials`, and `rollback` saves their state for rollback. `faults` injects the faults of drills. `inspection`
 //! checks a host's requirements, and `tunnel` reaches a blocked API through ssh. `ssh_config` reads the
-//! operator's logins. The callers make all decisions.
+//! operator's logins, and `data` finds a node's data. The callers make all decisions.
 
 pub mod ansible;
 pub mod cluster_state;
 pub mod credentials;
+pub(crate) mod data;
 pub mod facts;
 mod faults;
 pub(crate) mod inspection;

@@ -42,8 +42,20 @@ fn dead_host_does_not_keep_the_others_down() {
     let state = hosts.home.path().join("state/.hosts/prod");
     assert!(hosts.exits(1, "cluster down --delete-data --yes").contains("--skip-unreachable"));
     assert!(state.exists() && !hosts.bin_dir().join("nodes/127.0.1.1").exists());
-    assert!(hosts.exits(0, "cluster down --delete-data --yes --skip-unreachable").contains("skipping c1"));
+    let down = hosts.exits(0, "cluster down --delete-data --yes --skip-unreachable");
+    assert!(down.contains("skipping c1") && down.contains("data stays in /var/lib/kvnode/data on c1"), "{down}");
     assert!(!state.exists() && hosts.bin_dir().join("nodes/127.0.3.1/data").exists());
+}
+
+#[test]
+fn host_that_goes_silent_is_named() {
+    let hosts = FakeHosts::new();
+    hosts.exits(0, UP);
+    for command in ["program.next", "action=check", "an Ansible module"] {
+        fs::write(hosts.bin_dir().join("nodes/127.0.2.1/hangs"), command).expect("written");
+        let up = hosts.run("cluster up --timeout 2m");
+        assert!(up.exit != 0 && up.stderr.contains("server 127.0.2.1 not responding"), "{command}: {up}");
+    }
 }
 
 #[test]

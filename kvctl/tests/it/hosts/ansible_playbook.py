@@ -84,10 +84,15 @@ def main():
     counts = {}
     for name, host in hosts.items():
         node = STAND / "nodes" / host["ansible_host"]
-        if (node / "unreachable").exists():
-            tell(event="result", host=name, task="Inspect the host", state="unreachable", words="No route to host")
+        # Like Ansible, it gives ssh only the options of the inventory.
+        line = [STAND / "ssh", *shlex.split(host["ansible_ssh_common_args"]), host["ansible_host"], "an Ansible module"]
+        ssh = subprocess.run(line, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        if ssh.returncode == 255:
+            tell(event="result", host=name, task="Inspect the host", state="unreachable", words=ssh.stderr)
             sys.exit(4)
         if "decommission.yml" in sys.argv:
+            if (node / "detached").exists():
+                tell(event="kept", host=name, path="/var/lib/kvnode/data", reason="its volume is not mounted")
             changed = node.exists()
             if changed:
                 shutil.rmtree(node)
@@ -102,5 +107,4 @@ def main():
     tell(event="end", hosts=counts)
 
 
-signal.signal(signal.SIGCHLD, signal.SIG_IGN)
 main()

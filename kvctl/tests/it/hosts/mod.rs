@@ -5,6 +5,8 @@
 
 mod access;
 mod credentials;
+mod playbooks;
+mod volumes;
 
 use std::path::PathBuf;
 
@@ -233,4 +235,16 @@ fn unmet_requirement_blocks_up_but_warning_does_not() {
         assert!(refused.contains("a1, b1, c1: python3 is missing; install it"), "{refused}");
     }
     assert!(hosts.pids().is_empty() && !hosts.home.path().join("state/.hosts/prod/programs").exists());
+}
+
+#[test]
+fn plan_warns_that_own_ports_does_not_cover_a_prometheus_host() {
+    let hosts = FakeHosts::new();
+    let path = hosts.home.path().join("cluster.yaml");
+    let text = std::fs::read_to_string(&path).expect("read") + "monitoring_cidrs: [127.0.9.1/32]\n";
+    for (scope, warns) in [("own-ports", true), ("host", false)] {
+        std::fs::write(&path, format!("{text}firewall_scope: {scope}\n")).expect("written");
+        let plan = hosts.exits(10, "cluster plan -f cluster.yaml");
+        assert_eq!(plan.contains("set kvstore_firewall_scope to own-ports"), warns, "{plan}");
+    }
 }

@@ -28,6 +28,12 @@ if [ -e "$node/unreachable" ]; then
     cat "$node/unreachable" >&2
     exit 255
 fi
+# The host goes silent during a command that has the text of this file. Like ssh, only keepalives notice that.
+if [ -e "$node/hangs" ] && printf %s "$command" | grep -qFf "$node/hangs"; then
+    case $* in *"-o ServerAliveInterval="[1-9]*) ;; *) exec sleep 600 ;; esac
+    echo "Timeout, server $host not responding." >&2
+    exit 255
+fi
 case $command in
 *program.next*)
     now=$(date +%s%N)
@@ -44,10 +50,15 @@ case $command in
         echo "authority=$(sha256sum <"$node/ca.pem" | cut -d' ' -f1)"
         echo "certificate=$(tr '\n' '|' <"$node/certificate.pem")"
     fi
-    [ -d "$node/data/sled" ] || echo "store=none"
-    echo "disk=1000000 900000"
+    if [ -e "$node/unmounted" ]; then
+        echo "unmounted=/var/lib/kvnode"
+    else
+        [ -d "$node/data/sled" ] || echo "store=none"
+        echo "disk=1000000 900000"
+    fi
     echo "clock=$now $(date +%s%N)"
     ;;
+*action=mount*) [ -e "$node/detached" ] || rm -f "$node/unmounted" ;;
 *own_volume*) cat "${0%/*}/inspection" 2>/dev/null || true ;;
 *"disable --now"*) if runs; then stop && echo stopped; fi ;;
 *journalctl*) cat "$node/log" ;;

@@ -35,12 +35,17 @@ kvstore_firewall_covers_prometheus: >-
   and (kvstore_firewall_is_whole_host | bool or 'prometheus' not in kvstore_host_foreign) }}
 
 kvstore_firewall_nodes: >-
-  {{ (groups['kvnode'] | map('extract', hostvars, 'kvstore_address') | list)
-  + (firewall_nodes | select('string') | select('match', kvstore_firewall_address_pattern) | list) }}
+  {{ (groups['kvnode'] | map('extract', hostvars, 'kvstore_address') | list) + kvstore_firewall_given_nodes }}
 kvstore_firewall_monitoring: >-
-  {{ (hostvars[groups['kvnode'] | first].kvstore_monitoring_cidrs | default([]))
-  + (firewall_monitoring | select('string') | select('match', kvstore_firewall_address_pattern) | list) }}
+  {{ (hostvars[groups['kvnode'] | first].kvstore_monitoring_cidrs | default([])) + kvstore_firewall_given_monitoring }}
+kvstore_firewall_given_nodes: "{{ firewall_nodes | select('string') | select('match', kvstore_firewall_address_pattern) | list }}"
+kvstore_firewall_given_monitoring: >-
+  {{ firewall_monitoring | select('string') | select('match', kvstore_firewall_address_pattern) | list }}
 kvstore_firewall_address_pattern: '([0-9.]+|[0-9a-fA-F]*:[0-9a-fA-F:.]+)(/[0-9]+)?$'
+
+# An item of firewall_rules replaces our rule for its port. The first space keeps an empty result a string.
+kvstore_firewall_replaced_ports: " {% for rule in kvstore_host_given_rules %}{{ rule.protocol }}/{{ rule.port }} {% endfor %}"
+kvstore_firewall_warnings: "{{ lookup('ansible.builtin.template', 'warnings.j2').splitlines() | select | list }}"
 
 # sshd's ports are open to everyone. The port that Ansible connects to may be forwarded to another.
 kvstore_firewall_ssh_ports: "{{ firewall_ssh_ports | default(kvstore_host_ssh_ports or [ansible_port | default(22)]) }}"

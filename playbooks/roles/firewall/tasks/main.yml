@@ -1,5 +1,10 @@
 ---
 # trial.yml tests new rules before they are saved, so that they cannot lock the operator out.
+- name: Show warnings about the rules
+  ansible.builtin.debug:
+    msg: "{{ kvstore_firewall_warnings }}"
+  when: kvstore_firewall_warnings | length > 0
+
 - name: Install nftables
   ansible.builtin.import_role:
     name: host
@@ -37,3 +42,9 @@
     state: "{{ 'reloaded' if kvstore_firewall_compared is changed else 'started' }}"
     daemon_reload: "{{ kvstore_firewall_unit is changed }}"
   when: not (ansible_check_mode and kvstore_firewall_unit is changed)
+
+- name: Reload the flushed firewall rules
+  ansible.builtin.systemd_service:
+    name: kvstore-firewall.service
+    state: reloaded
+  when: kvstore_host_has_flushed_rules | bool

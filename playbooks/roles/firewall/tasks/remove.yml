@@ -7,6 +7,12 @@
     public: true
   when: kvstore_host_inspection is not defined
 
+# The unit would end as failed if it found no table to delete.
+- name: Add an empty table in place of a flushed one
+  ansible.builtin.command: nft add table inet kvstore
+  changed_when: false
+  when: kvstore_host_has_flushed_rules | bool and 'firewall' in kvstore_host_installed
+
 - name: Unload the rules
   ansible.builtin.systemd_service:
     name: kvstore-firewall.service

@@ -1,5 +1,5 @@
 ---
-# The inputs of inspect.sh. A playbook names what it installs: node, prometheus, or nothing.
+# The inputs of inspect.sh and data.sh. A playbook names what it installs: node, prometheus, or nothing.
 kvstore_host_purpose: "{{ 'node' if host_is_node | default(true) | bool else 'prometheus' }}"
 kvstore_host_is_node: "{{ kvstore_host_purpose == 'node' or 'kvnode' in group_names }}"
 kvstore_host_wants: >-
@@ -13,10 +13,12 @@ kvstore_host_arguments:
   - dialed={{ ansible_host | default(inventory_hostname) }}
   - tcp={{ kvstore_api_port | default(8080) }} {{ kvstore_peer_port | default(7946) }}
   - udp={{ kvstore_gossip_port | default(7947) }}
-  - own_volume={{ kvstore_own_volume | bool | lower if kvstore_own_volume is defined else '' }}
-  - data_dir={{ kvstore_data_dir | default('') }}
   - scope={{ kvstore_firewall_scope | default('host') }}
   - open={% for rule in kvstore_host_given_rules + kvstore_host_more_rules %}{{ rule.protocol }}/{{ rule.port }} {% endfor %}
+kvstore_host_data_arguments:
+  - own_volume={{ kvstore_own_volume | bool | lower if kvstore_own_volume is defined else '' }}
+  - data_dir={{ kvstore_data_dir | default('') }}
+  - patience={{ kvstore_host_volume_patience | int }}
 
 # The operator's firewall rules. Other roles use the names without a prefix too, so only items in our format count.
 kvstore_host_given_rules: >-
@@ -27,27 +29,40 @@ kvstore_host_more_rules: >-
   | selectattr('what', 'defined') | selectattr('protocol', 'defined') | selectattr('port', 'defined')
   | selectattr('from', 'defined') | list) }}
 
-# The results of inspect.sh, which all roles use.
-kvstore_host_problems: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^problem=(.*[!-~])') }}"
-kvstore_host_warnings: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^warning=(.*[!-~])') }}"
-kvstore_host_missing: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^install=(.*[!-~])') }}"
-kvstore_host_ssh_ports: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^ssh_port=([0-9]+)') }}"
-kvstore_host_listen_address: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^listen=(.*[!-~])') | join }}"
-kvstore_host_installed: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^installed=(.*[!-~])') }}"
-kvstore_host_foreign: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^foreign=(.*[!-~])') }}"
-kvstore_host_data_dir: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^data_dir=(.*[!-~])') | join }}"
-kvstore_host_mount_point: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^mount_point=(.*[!-~])') | join }}"
-kvstore_host_prometheus_group: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^prometheus_group=(.*[!-~])') | join }}"
+# The results of both scripts, which all roles use.
+kvstore_host_report: "{{ kvstore_host_inspection.stdout }}\n{{ kvstore_host_data_inspection.stdout | default('') }}"
+kvstore_host_problems: "{{ kvstore_host_report | regex_findall('(?m)^problem=(.*[!-~])') }}"
+kvstore_host_warnings: "{{ kvstore_host_report | regex_findall('(?m)^warning=(.*[!-~])') }}"
+kvstore_host_missing: "{{ kvstore_host_report | regex_findall('(?m)^install=(.*[!-~])') }}"
+kvstore_host_ssh_ports: "{{ kvstore_host_report | regex_findall('(?m)^ssh_port=([0-9]+)') }}"
+kvstore_host_listen_address: "{{ kvstore_host_report | regex_findall('(?m)^listen=(.*[!-~])') | join }}"
+kvstore_host_installed: "{{ kvstore_host_report | regex_findall('(?m)^installed=(.*[!-~])') }}"
+kvstore_host_foreign: "{{ kvstore_host_report | regex_findall('(?m)^foreign=(.*[!-~])') }}"
+kvstore_host_data_dir: "{{ kvstore_host_report | regex_findall('(?m)^data_dir=(.*[!-~])') | join }}"
+kvstore_host_mount_point: "{{ kvstore_host_report | regex_findall('(?m)^mount_point=(.*[!-~])') | join }}"
+kvstore_host_prometheus_group: "{{ kvstore_host_report | regex_findall('(?m)^prometheus_group=(.*[!-~])') | join }}"
+kvstore_host_has_flushed_rules: "{{ kvstore_host_report is search('(?m)^rules=flushed') }}"
+kvstore_host_has_unmounted_volume: "{{ kvstore_host_report is search('(?m)^unmounted=') }}"
 # none, mounted or late.
-kvstore_host_volume: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^volume=([a-z]+)') | join }}"
+kvstore_host_volume: "{{ kvstore_host_report | regex_findall('(?m)^volume=([a-z]+)') | join }}"
 # present, the name of its package, or empty if it is skipped or the host has its own.
-kvstore_host_exporter: "{{ kvstore_host_inspection.stdout | regex_findall('(?m)^exporter=(.*[!-~])') | join }}"
+kvstore_host_exporter: "{{ kvstore_host_report | regex_findall('(?m)^exporter=(.*[!-~])') | join }}"
 
 # Seconds to wait for another process to release the package manager, and for a data volume to appear.
 kvstore_host_package_patience: "{{ host_package_patience | default(kvstore_package_patience | default(600)) }}"
 kvstore_host_volume_patience: "{{ host_volume_patience | default(kvstore_start_patience | default(120)) }}"
 
-# Names of release 0.5.0, which an inventory may set or refer to.
+# Names of release 0.5.0, which an inventory or a play may set or refer to.
+kvstore_host_action: "{{ host_action }}"
+kvstore_host_packages: "{{ host_packages }}"
+host_inspection: "{{ kvstore_host_inspection }}" # noqa: var-naming[pattern]
+host_problems: "{{ kvstore_host_problems }}" # noqa: var-naming[pattern]
+host_warnings: "{{ kvstore_host_warnings }}" # noqa: var-naming[pattern]
+host_missing: "{{ kvstore_host_missing }}" # noqa: var-naming[pattern]
+host_ssh_ports: "{{ kvstore_host_ssh_ports }}" # noqa: var-naming[pattern]
+host_listen_address: "{{ kvstore_host_listen_address }}" # noqa: var-naming[pattern]
+host_volume: "{{ kvstore_host_volume }}" # noqa: var-naming[pattern]
+host_exporter: "{{ kvstore_host_exporter }}" # noqa: var-naming[pattern]
 firewall_nodes: "{{ groups['kvnode'] | map('extract', hostvars, 'kvstore_address') | list }}" # noqa: var-naming[pattern]
 firewall_monitoring: >- # noqa: var-naming[pattern]
   {{ hostvars[groups['kvnode'] | first].kvstore_monitoring_cidrs | default([]) }}

@@ -1,9 +1,9 @@
 #!/bin/sh
 # Checks that a host can be set up, and reports how. It runs as root and changes nothing. The playbooks and kvctl both run it.
 #
-# Arguments are key=value: address, listen, dialed (the name that ssh was given), tcp and udp (ports), own_volume (true,
-# false or empty), data_dir, scope (of the firewall), open (further ports that it opens, as tcp/443 or udp/5000-5010), and
-# wants (any of node, firewall, exporter, prometheus). Without an address the host is not a node.
+# Arguments are key=value: address, listen, dialed (the name that ssh was given), tcp and udp (ports), scope (of the
+# firewall), open (further ports that it opens, as tcp/443 or udp/5000-5010), and wants (any of node, firewall, exporter,
+# prometheus). Without an address the host is not a node. data.sh checks the data directory and its volume.
 #
 # The output is key=value too. A `problem` stops the setup; a `warning` does not. `installed` names what the playbooks
 # have put on the host, and `foreign` what was there without them.
@@ -11,7 +11,7 @@ export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 home=/var/lib/kvnode
 configuration=/etc/kvstore/kvnode.toml
 records=/var/lib/kvstore-setup
-address='' listen='' dialed='' tcp='' udp='' own_volume='' data_dir='' scope='' open='' wants=''
+address='' listen='' dialed='' tcp='' udp='' scope='' open='' wants=''
 for argument; do
     value=${argument#*=}
     case ${argument%%=*} in
@@ -20,8 +20,6 @@ for argument; do
     dialed) dialed=$value ;;
     tcp) tcp=$value ;;
     udp) udp=$value ;;
-    own_volume) own_volume=$value ;;
-    data_dir) data_dir=${value%/} ;;
     scope) scope=$value ;;
     open) open=$value ;;
     wants) wants=$value ;;
@@ -37,7 +35,6 @@ has() { command -v "$1" >/dev/null; }
 is_wanted() { case " $wants " in *" $1 "*) ;; *) return 1 ;; esac }
 property() { systemctl show --value --property "$2" "$1" 2>/dev/null; }
 release() { sed -n "s/^$1=//p" /etc/os-release 2>/dev/null | tr -d '"'; }
-has_store() { [ -e "$1/sled" ] || [ -e "$1/fjall" ]; }
 # The binary is the first thing that the playbooks install, and the last that they remove.
 is_set_up() { [ -d /usr/libexec/kvstore ] || [ -d /usr/local/lib/kvstore ]; }
 listeners() { ss -Hlntp "sport = :$1" 2>/dev/null; }
@@ -163,6 +160,14 @@ check_packages() {
     fi
 }
 
+# Starting nftables.service flushes all rules, while our unit stays active.
+check_loaded_rules() {
+    [ "$(property kvstore-firewall.service ActiveState)" = active ] || return 0
+    if nft list chain inet kvstore input 2>/dev/null | grep -q dport; then return; fi
+    say rules flushed
+    say warning "something has flushed the firewall's rules, so kvstore's ports are not guarded; the setup loads them again"
+}
+
 # sudo removes SSH_CONNECTION from the environment, but an ancestor of this process still has it.
 ssh_connection() {
     pid=$$
@@ -260,69 +265,6 @@ check_address() {
     for port in $udp; do bind "$listen" udp "$port" || say problem "UDP port $port is in use; free it, or choose another"; done
 }
 
-# The node takes the whole directory, and deleting its data empties it.
-check_data_dir() {
-    if [ -n "$current_data_dir" ] && [ "$current_data_dir" != "$data_dir" ] && has_store "$current_data_dir"; then
-        if [ "$state" = active ] || ! has_store "$data_dir"; then
-            say problem "the node's data is in $current_data_dir; stop the node and move the data to $data_dir, or set data_dir back"
-        fi
-    fi
-    [ "$data_dir" != $home/data ] || return 0
-
-    case $data_dir in
-    [!/]* | *[!A-Za-z0-9._/-]*) say problem "data_dir must be an absolute path of letters, digits and ._-" ;;
-    esac
-    case $(realpath -m "$data_dir")/ in
-    /home/* | /root/* | /run/* | /tmp/* | /var/tmp/*)
-        say problem "the service cannot use $data_dir, because systemd hides or empties that directory; choose another data_dir"
-        ;;
-    esac
-    if [ -e "$data_dir" ] && ! has_store "$data_dir" && [ "$(stat -L -c %U "$data_dir")" != kvnode ] &&
-        find -H "$data_dir" -mindepth 1 -maxdepth 1 ! -name lost+found | grep -q .; then
-        say problem "$data_dir holds other files; set data_dir to a new or empty directory"
-    fi
-}
-
-# Prints where the data's volume is mounted, or would have to be.
-find_mount_point() {
-    if [ "$data_dir" = $home/data ]; then
-        echo $home
-        return
-    fi
-    path=$(realpath -m "$data_dir")
-    while [ -n "$path" ]; do
-        if [ "$path" = "$required_mount" ] || mountpoint -q "$path" || [ "$(property "$path" LoadState)" = loaded ]; then break; fi
-        path=${path%/*}
-    done
-    echo "${path:-$data_dir}"
-}
-
-# Unless told otherwise, data that once had its own volume keeps requiring it.
-check_volume() {
-    required_mount=$(sed -n 's/^AssertPathIsMountPoint=\(.\)/\1/p' /etc/systemd/system/kvnode.service.d/volume.conf 2>/dev/null)
-    mount=$(find_mount_point)
-    say mount_point "$mount"
-    is_mounted=false is_configured=false
-    if mountpoint -q "$mount"; then is_mounted=true; fi
-    if [ "$(property "$mount" LoadState)" = loaded ]; then is_configured=true; fi
-    if [ -z "$own_volume" ]; then
-        own_volume=$is_mounted
-        if $is_configured && [ "$state" != active ]; then own_volume=true; fi
-        if [ "$required_mount" = "$mount" ]; then own_volume=true; fi
-    fi
-    if [ "$own_volume" != true ]; then
-        say volume none
-    elif $is_mounted; then
-        say volume mounted
-    elif [ "$state" = active ]; then
-        say problem "the node runs without a volume at $mount; stop it and move its data to one, or set own_volume to false"
-    elif $is_configured; then
-        say volume late
-    else
-        say problem "no volume is mounted at $mount; mount it and add it to /etc/fstab, or set own_volume to false"
-    fi
-}
-
 # Libraries that an update has replaced since the node started. Package managers add a suffix to the old file's name.
 report_replaced() {
     sed -n 's|.*/\([^/]*\.so[.0-9]*\)[^/]* (deleted)$|\1|p' "/proc/$(property kvnode.service MainPID)/maps" 2>/dev/null |
@@ -333,6 +275,7 @@ check_system
 report_owners
 check_packages
 report_ssh
+if is_wanted firewall; then check_loaded_rules; fi
 if is_wanted firewall && [ "$scope" != own-ports ]; then check_closed_ports; fi
 if [ -z "$address" ]; then
     # The firewall of such a host would be written without the node's ports.
@@ -343,13 +286,8 @@ if [ -z "$address" ]; then
 fi
 
 state=$(property kvnode.service ActiveState)
-data_dir=${data_dir:-$home/data}
-current_data_dir=$(sed -n 's/^data-dir = "\(.*\)"$/\1/p' $configuration 2>/dev/null)
-say data_dir "${current_data_dir:-$data_dir}"
 if has python3; then check_address; fi
 is_wanted node || exit 0
-check_data_dir
-check_volume
 report_replaced
 other_firewalls | while read -r name; do
     say firewall "$name"

@@ -13,20 +13,12 @@
     msg: "{{ kvstore_host_warnings }}"
   when: kvstore_host_warnings | length > 0
 
-- name: Wait for the data volume
-  ansible.builtin.shell:
-    cmd: |
-      deadline=$(($(date +%s) + {{ kvstore_host_volume_patience | int }}))
-      mount={{ kvstore_host_mount_point | quote }}
-      until timeout 10 systemctl start "$mount" 2>/dev/null; do
-          if [ "$(date +%s)" -ge $deadline ]; then
-              echo "no volume appeared at $mount; see: systemctl status $mount" >&2
-              exit 1
-          fi
-          sleep 2
-      done
+- name: Wait for the data volume, and check its contents
+  ansible.builtin.script:
+    cmd: data.sh action=await {{ kvstore_host_data_arguments | map('quote') | join(' ') }}
+    executable: sh
   changed_when: true
-  when: kvstore_host_volume == 'late'
+  when: kvstore_host_has_unmounted_volume | bool
 
 # A package that cannot be fetched stops the run here, before the firewall is installed.
 - name: Download missing packages

@@ -62,6 +62,9 @@ kvnode_read_token_file: "{{ kvstore_read_token_file | default('') }}"
 
 # Whether decommissioning also deletes the data.
 kvnode_delete_data: "{{ kvstore_delete_data | default(false) }}"
+# The paths where the deletion has left data, each with the reason.
+kvnode_kept_data: "{{ dict(kvstore_host_data_result.stdout | default('') | regex_findall('(?m)^kept=(.*?): (.*[!-~])')) }}"
+kvnode_is_data_gone: "{{ kvnode_delete_data | bool and kvnode_kept_data | length == 0 }}"
 
 # The directory for support bundles.
 kvnode_bundles: "{{ kvstore_bundles | default(kvnode_work_dir | default(playbook_dir) ~ '/bundles') }}"

@@ -17,17 +17,13 @@
     shell: /usr/sbin/nologin
   when: "'user' not in kvstore_host_foreign"
 
-# systemd makes the default one. The module `file` would also give the missing parents to the node.
-- name: Make the data directory
-  ansible.builtin.shell:
-    cmd: |
-      [ "$(stat -L -c %U "$DIRECTORY" 2>/dev/null)" != kvnode ] || exit 0
-      install -d -m 0700 "$DIRECTORY" && chown -R -H kvnode:kvnode "$DIRECTORY" && echo changed
-  environment:
-    DIRECTORY: "{{ kvnode_data_dir }}"
-  register: kvnode_data_dir_result
-  changed_when: "'changed' in kvnode_data_dir_result.stdout"
-  when: not kvnode_has_default_data_dir | bool
+- name: Give the data directory to the node
+  ansible.builtin.import_role:
+    name: host
+    tasks_from: data.yml
+  vars:
+    kvstore_host_data_action: claim
+    kvstore_host_data_arguments: ["data_dir={{ kvnode_data_dir }}"]
 
 - name: Install the credentials
   ansible.builtin.import_tasks: credentials.yml

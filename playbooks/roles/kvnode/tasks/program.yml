@@ -3,6 +3,7 @@
 - name: Look at the program to install
   ansible.builtin.stat:
     path: "{{ kvnode_program_file }}"
+    follow: true
     checksum_algorithm: sha256
   register: kvnode_local_program
   delegate_to: localhost

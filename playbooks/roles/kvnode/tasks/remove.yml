@@ -19,29 +19,32 @@
     state: stopped
   when: kvnode_unit.stat.exists and 'node' in kvstore_host_installed
 
-# Before the configuration is removed, which names the directory. A mount point remains.
+# Such a node is inactive, so the module has not stopped it. It would start as soon as the deletion mounts the volume.
+- name: Stop a node that waits for its volume
+  ansible.builtin.command: systemctl stop kvnode.service # noqa: command-instead-of-module
+  changed_when: false
+  when: kvnode_unit.stat.exists and 'node' in kvstore_host_installed
+
+# Before the configuration is removed, which names the directory and its volume.
 - name: Delete the data
-  ansible.builtin.shell:
-    cmd: |
-      set -e
-      for directory in "$DIRECTORY" /var/lib/kvnode; do
-          [ -d "$directory" ] || continue
-          [ "$directory" = /var/lib/kvnode ] || [ "$(stat -L -c %U "$directory")" = kvnode ] || continue
-          find -H "$directory" -mindepth 1 -maxdepth 1 ! -name lost+found -exec rm -rf {} +
-          rmdir "$directory" 2>/dev/null || chown -R -H root:root "$directory"
-          echo changed
-      done
-  environment:
-    DIRECTORY: "{{ kvstore_host_data_dir }}"
-  register: kvnode_deleted
-  changed_when: "'changed' in kvnode_deleted.stdout"
+  ansible.builtin.import_role:
+    name: host
+    tasks_from: data.yml
+  vars:
+    kvstore_host_data_action: delete
   when: kvnode_delete_data | bool and 'node' not in kvstore_host_foreign
+
+# kvctl reads this variable from the task's result.
+- name: Report data that was not deleted
+  ansible.builtin.debug:
+    var: kvnode_kept_data
+  when: kvnode_kept_data | length > 0
 
 - name: Remove the user
   ansible.builtin.user:
     name: kvnode
     state: absent
-  when: kvnode_delete_data | bool and kvstore_host_foreign | intersect(['node', 'user']) | length == 0
+  when: kvnode_is_data_gone | bool and kvstore_host_foreign | intersect(['node', 'user']) | length == 0
 
 - name: Remove program, configuration, credentials and unit
   ansible.builtin.script:
@@ -55,4 +58,4 @@
   ansible.builtin.shell:
     cmd: rm /var/lib/kvstore-setup/user && rmdir --ignore-fail-on-non-empty /var/lib/kvstore-setup
     removes: /var/lib/kvstore-setup/user
-  when: kvnode_delete_data | bool and 'user' in kvstore_host_foreign
+  when: kvnode_is_data_gone | bool and 'user' in kvstore_host_foreign

@@ -1,5 +1,12 @@
 ---
-# Only for an exporter that main.yml has installed. The drop-in that marks it goes last.
+# Removes an exporter that main.yml has installed, and no other. The drop-in that marks it goes last.
+- name: Find out what the playbooks have installed
+  ansible.builtin.include_role:
+    name: host
+    tasks_from: inspect.yml
+    public: true
+  when: kvstore_host_inspection is not defined
+
 - name: Remove its package
   ansible.builtin.import_role:
     name: host
@@ -7,6 +14,7 @@
   vars:
     kvstore_host_action: remove
     kvstore_host_packages: [/usr/bin/prometheus-node-exporter]
+  when: "'exporter' in kvstore_host_installed"
 
 - name: Remove its settings
   ansible.builtin.shell:
@@ -18,3 +26,4 @@
   environment:
     DIRECTORY: /etc/systemd/system/prometheus-node-exporter.service.d
   changed_when: true
+  when: "'exporter' in kvstore_host_installed"

@@ -10,3 +10,8 @@ argument_specs:
       kvstore_prometheus_token_file:
         type: path
         description: A file on the control machine with a token of the role metrics or read. By default, kvstore_read_token_file.
+      kvstore_firewall_scope:
+        type: str
+        choices: [host, own-ports]
+        default: host
+        description: Whether the firewall closes all other ports of this host. It does not follow the nodes' setting.

@@ -23,6 +23,8 @@ pub enum AnsibleEvent {
         #[serde(default)]
         words: String,
     },
+    /// A deletion has left data on a host.
+    Kept { host: String, path: String, reason: String },
     /// A play has no hosts.
     Nobody,
     /// The playbook has finished.

@@ -1,7 +1,7 @@
 """Tells what Ansible does as one JSON document a line on standard output, for kvctl to draw.
 
-Only names, states and the host's own words of complaint are told: no arguments, no results, no differences, so nothing
-secret. Works with ansible-core 2.14 and newer; the fields with an underscore are those that all of them have.
+The events hold only names, states, error messages and the paths of data that was not deleted, so nothing secret.
+Works with ansible-core 2.14 and newer; the fields with an underscore are those that all of them have.
 """
 
 import json
@@ -62,6 +62,8 @@ class CallbackModule(CallbackBase):
 
     def v2_runner_on_ok(self, result):
         self._result("changed" if result._result.get("changed") else "ok", result)
+        for path, reason in result._result.get("kvnode_kept_data", {}).items():
+            self._tell(event="kept", host=str(result._host.get_name()), path=str(path), reason=str(reason))
 
     def v2_runner_on_skipped(self, result):
         self._result("skipped", result)
