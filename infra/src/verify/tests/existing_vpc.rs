@@ -154,3 +154,17 @@ fn plan_skips_the_owners_network() {
     assert!(table(&fixture).contains("?tcp/22"), "{}", table(&fixture));
     assert_eq!(failed_checks(&fixture), [""; 0]);
 }
+
+#[test]
+fn regional_nat_gateway_is_a_warning_and_no_refusal() {
+    let mut fixture = in_existing_vpc(&NetworkSpec::default(), &[]);
+    for found in &mut fixture.snapshot.observed.found {
+        if let Spec::NatGateway(gateway) = &mut found.spec {
+            gateway.subnet = Reference::Id(String::new());
+        }
+    }
+
+    let obstacles = preflight(&fixture);
+    assert!(!obstacles.is_empty());
+    assert!(obstacles.iter().all(|one| !one.is_blocked && one.what.contains("regional NAT")), "{obstacles:?}");
+}

@@ -64,8 +64,8 @@ pub(super) fn read(
     subnets
 }
 
-/// Returns the id and the subnet of each NAT gateway that works.
-fn nat_gateways(snapshot: &Snapshot) -> impl Iterator<Item = (String, String)> {
+/// Returns the id and the subnet of each NAT gateway that works. The subnet of a regional one is empty.
+pub(super) fn nat_gateways(snapshot: &Snapshot) -> impl Iterator<Item = (String, String)> {
     working(snapshot, Kind::NatGateway).filter_map(|found| match &found.spec {
         Spec::NatGateway(gateway) => Some((found.id.clone(), gateway.subnet.to_string())),
         _ => None,

@@ -210,11 +210,18 @@ impl<'a> Transit<'a> {
                         self.to_nat.entry(index).or_default().push(crossing.requests.clone());
                         Vec::new()
                     }
+                    None if self.is_regional_nat(id) => {
+                        hides(&format!("leads to the regional NAT gateway {id}, whose own routes are not checked"))
+                    }
                     None if self.is_foreign_nat(id) => hides(&format!("leads to {id}, which this account cannot see")),
                     None => dead(id),
                 }
             }
         }
+    }
+
+    fn is_regional_nat(&self, id: &str) -> bool {
+        super::subnets::nat_gateways(self.snapshot).any(|(gateway, subnet)| gateway == id && subnet.is_empty())
     }
 
     fn is_foreign_nat(&self, id: &str) -> bool {
