@@ -38,7 +38,7 @@ const OWN_SETTINGS: [(&str, &str); 4] = [
 ];
 
 fn tour_steps(before_deleting: &str) -> Vec<Step> {
-    let blocks = include_str!("../../../docs/aws/try.md").split("```").skip(1).step_by(2);
+    let blocks = testkit::manual("aws/try.md").split("```").skip(1).step_by(2);
     let mut blocks: Vec<&str> = blocks.collect();
     blocks.insert(blocks.len() - 1, before_deleting);
     blocks.into_iter().flat_map(transcript::parse).collect()

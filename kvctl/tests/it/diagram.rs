@@ -93,7 +93,7 @@ fn picture_follows_the_options_of_the_specification() {
 
 #[test]
 fn picture_of_an_existing_vpc_invents_no_addresses() {
-    let texts = draw_specification(include_str!("../../../docs/examples/existing-vpc.yaml"));
+    let texts = draw_specification(testkit::manual("examples/existing-vpc.yaml"));
 
     let shown = ["vpc-0123456789abcdef0", "subnet-0aaaaaaaaaaaaaaaa", "172.20.8.0/22", "a1", "Public subnet"];
     assert_eq!(shown.map(|text| count(&texts, text)), [1, 1, 1, 1, 0], "{texts:?}");

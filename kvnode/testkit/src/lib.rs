@@ -47,6 +47,13 @@ pub fn requires(program: &str) -> bool {
     is_installed
 }
 
+/// Reads a file below `docs/`. Unlike with `include_str!`, an edit of the manual then compiles no test again.
+#[doc(hidden)]
+pub fn manual(path: &str) -> &'static str {
+    let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(path);
+    std::fs::read_to_string(file).unwrap_or_else(|error| panic!("cannot read docs/{path}: {error}")).leak()
+}
+
 fn append_to_log(line: &str) {
     if let Some(path) = std::env::var_os("KVSTORE_SKIP_LOG") {
         let log = OpenOptions::new().create(true).append(true).open(path);

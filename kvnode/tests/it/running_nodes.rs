@@ -4,13 +4,16 @@
 
 use crate::shell_host;
 
-const PAGE: &str = include_str!("../../../docs/operations/running-nodes.md");
+const PAGE: &str = "operations/running-nodes.md";
 const GENERATED: &str = "Generate credentials";
 const OWN_CA: &str = "Or use your own CA";
 
 /// Returns the code blocks below a heading.
 fn blocks(heading: &str) -> Vec<&'static str> {
-    let section = PAGE.split("\n##").find(|section| section.starts_with(&format!("# {heading}\n"))).expect(heading);
+    let section = testkit::manual(PAGE)
+        .split("\n##")
+        .find(|section| section.starts_with(&format!("# {heading}\n")))
+        .expect(heading);
     section.split("```").skip(1).step_by(2).map(|block| block.trim_start_matches("sh")).collect()
 }
 

@@ -232,7 +232,7 @@ fn mistakes_in_a_policy_are_reported_with_their_lines() {
 
 #[test]
 fn reads_all_rule_styles_from_real_plan() {
-    let plan = read_all_groups(include_str!("../../../../docs/examples/plan.json")).expect("a plan");
+    let plan = read_all_groups(testkit::manual("examples/plan.json")).expect("a plan");
     let line =
         |one: &Finding| format!("{} {}\n    {}", one.id, one.summary, one.because.join(", ")).trim_end().to_owned();
     let report = verify(&plan.inventory, &[]);

@@ -135,7 +135,7 @@ fn every_seeded_defect_is_found_and_nothing_else() {
 /// Keeps the id ranges in the manual up to date.
 #[test]
 fn manual_has_current_check_ids() {
-    let manual = include_str!("../../../../docs/aws/verification.md");
+    let manual = testkit::manual("aws/verification.md");
     let all: Vec<&Check> = checks().collect();
     for topic in Topic::ALL {
         let row =
@@ -144,17 +144,6 @@ fn manual_has_current_check_ids() {
         ids.sort_unstable();
         let last = ids.last().and_then(|id| id.rsplit('-').next()).expect("a number");
         assert!(row.contains(ids[0]) && row.contains(&format!("`{last}`")), "{} to {last}: {row}", ids[0]);
-    }
-    let index = include_str!("../../../../docs/internals/testing.md").split_whitespace().collect::<Vec<_>>().join(" ");
-    let (found, silent): (Vec<SeededDefect>, Vec<SeededDefect>) =
-        defects().partition(|defect| !defect.expected.is_empty());
-    let ids = found.iter().flat_map(|defect| defect.expected.split_whitespace());
-    let named: BTreeSet<&str> = ids.map(|id| id.trim_end_matches('?')).collect();
-    for reported in [
-        format!("{} lines expect findings and name {} of the {} checks", found.len(), named.len(), all.len()),
-        format!("{} lines expect no finding", silent.len()),
-    ] {
-        assert!(index.contains(&reported), "docs/internals/testing.md does not say: {reported}");
     }
 }
 

@@ -8,19 +8,19 @@ use crate::harness::AwsTestBed;
 
 const PLAN: &str = "cluster plan -f cluster.yaml";
 const UP: &str = "cluster up -f cluster.yaml --yes";
-const EXAMPLE: &str = include_str!("../../../../docs/examples/aws-new-account.yaml");
+const EXAMPLE: &str = "examples/aws-new-account.yaml";
 
 #[test]
 fn example_fits_a_new_account_at_its_stated_price() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.client().configure(&json!({ "quota_processors": 5, "free_plan": true }));
-    std::fs::write(bed.file("cluster.yaml"), EXAMPLE).expect("written");
+    std::fs::write(bed.file("cluster.yaml"), testkit::manual(EXAMPLE)).expect("written");
 
     let run = bed.kvctl(UP);
 
     let (_, cost) = run.exits(0).stderr.split_once("cost     ").expect("a cost");
     let (price, _) = cost.split_once(" (").expect("a date");
-    assert!(EXAMPLE.contains(price), "{run}");
+    assert!(testkit::manual(EXAMPLE).contains(price), "{run}");
     for fact in ["123456789012, region us-east-1: 2 nodes of type t3.small", "the whole internet can reach"] {
         assert!(run.stderr.contains(fact), "{run}");
     }

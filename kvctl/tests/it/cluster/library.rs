@@ -31,7 +31,7 @@ async fn the_examples_of_the_manual_run() {
     }
     let bare = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
     let code = bare(include_str!("library/examples.rs"));
-    let blocks: Vec<_> = include_str!("../../../../docs/usage/rust-client.md").split("```rust\n").skip(1).collect();
+    let blocks: Vec<_> = testkit::manual("usage/rust-client.md").split("```rust\n").skip(1).collect();
     assert!(blocks.len() >= 5);
     for block in blocks.iter().filter_map(|rest| rest.split("```").next()) {
         assert!(code.contains(&bare(block)), "not among the examples:\n{block}");

@@ -115,7 +115,7 @@ fn the_restore_runbook_leaves_a_second_cluster_alone() {
     local.succeeds(&format!("cluster up stage {ports}"));
     local.succeeds("-q kv put owner stage");
     local.succeeds("-q backup backups/");
-    let runbook = include_str!("../../../../docs/runbooks/restore.md");
+    let runbook = testkit::manual("runbooks/restore.md");
     let section = runbook.split("\n## ").find(|section| section.starts_with("After losing the cluster"));
     let lines: Vec<&str> =
         section.expect("the section").lines().filter_map(|line| line.strip_prefix("$ kvctl ")).collect();

@@ -11,8 +11,8 @@ use nix::sys::signal::Signal;
 use super::local::{LocalTestCluster, eventually};
 use super::lock::signal;
 
-const NODE_DOWN: &str = include_str!("../../../../docs/runbooks/node-down.md");
-const QUORUM_LOST: &str = include_str!("../../../../docs/runbooks/quorum-lost.md");
+const NODE_DOWN: &str = "runbooks/node-down.md";
+const QUORUM_LOST: &str = "runbooks/quorum-lost.md";
 
 /// curl's exit code when its own time limit expires.
 const CURL_TIMED_OUT: i32 = 28;
@@ -34,12 +34,12 @@ fn the_printed_probes_work_and_give_up_on_a_paused_node() {
         return;
     }
     let local = LocalTestCluster::started();
-    for runbook in [NODE_DOWN, QUORUM_LOST] {
+    for runbook in [testkit::manual(NODE_DOWN), testkit::manual(QUORUM_LOST)] {
         let (code, output) = curl_a1(&local, runbook);
         assert!(code == Some(0) && output.contains("check passed"), "{code:?}: {output}");
     }
     signal(local.pids()["a1"], Signal::SIGSTOP);
-    for runbook in [NODE_DOWN, QUORUM_LOST] {
+    for runbook in [testkit::manual(NODE_DOWN), testkit::manual(QUORUM_LOST)] {
         let (code, output) = curl_a1(&local, runbook);
         assert_eq!(code, Some(CURL_TIMED_OUT), "{output}");
     }
@@ -55,7 +55,7 @@ fn a_mismatched_gossip_keyring_is_named_and_restored_without_a_restart() {
     fs::write(&keyring, BASE64_STANDARD.encode(rand::random::<[u8; 32]>())).expect("written");
     local.kill([&local.pids()["c1"]]);
     assert_ne!(local.run("cluster up --timeout 4s").exit, 0);
-    assert!(QUORUM_LOST.contains(cause));
+    assert!(testkit::manual(QUORUM_LOST).contains(cause));
     for node in ["a1", "b1", "c1"] {
         eventually("the node logs the cause", || local.succeeds(&format!("logs --node {node}")).contains(cause));
     }

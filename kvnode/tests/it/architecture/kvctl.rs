@@ -244,7 +244,7 @@ fn modules_have_one_order() {
 
 #[test]
 fn architecture_page_shows_the_order() {
-    let page = include_str!("../../../../docs/architecture.md");
+    let page = testkit::manual("architecture.md");
     let section = page.split("\n## ").find(|section| section.starts_with("Inside kvctl")).expect("the section");
     let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split('|').next());
     let shown: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();

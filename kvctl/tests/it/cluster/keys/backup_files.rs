@@ -110,7 +110,7 @@ fn the_last_entry_of_an_import_wins_with_and_without_overwrite() {
 fn the_restore_runbook_works_as_written() {
     let local = LocalTestCluster::started();
     let follow = |heading: &str| {
-        let mut sections = include_str!("../../../../../docs/runbooks/restore.md").split("\n## ");
+        let mut sections = testkit::manual("runbooks/restore.md").split("\n## ");
         let section = sections.find(|section| section.starts_with(heading)).expect("a section");
         for line in section.lines().filter_map(|line| line.strip_prefix("$ kvctl ")) {
             let line = line.replace("NAME", "local");
