@@ -1,7 +1,7 @@
 //! The command-line grammar. Each command is implemented in its file under `commands`.
 //!
 //! Options that every command takes are global, and have their own heading in the help. `help` groups the
-//! commands by task, and `guesses` answers a command that does not exist. `put_value` tells a value from a flag.
+//! commands by task, and `guesses` answers a command that does not exist. `put_value` separates values from flags.
 
 mod guesses;
 mod help;

@@ -136,7 +136,7 @@ impl HintSituation<'_> {
     /// Returns the inputs that the command would have if it were pasted as it is.
     fn input_of<'a>(&'a self, found: &'a FoundCommand) -> SelectionInput<'a> {
         let scope = match found.path.first().map(String::as_str) {
-            Some("terraform" | "aws" | "compare") => ProviderScope::Only(Provider::Aws),
+            Some("terraform" | "aws" | "compare") => ProviderScope::AWS,
             _ if found.concerns == ClusterSelection::Named => ProviderScope::Any,
             _ => ProviderScope::Api,
         };

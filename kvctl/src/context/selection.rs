@@ -46,6 +46,10 @@ pub(crate) enum ProviderScope {
     NotLocal,
 }
 
+impl ProviderScope {
+    pub(crate) const AWS: Self = Self::Only(Provider::Aws);
+}
+
 /// The things that a command changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Effect {
@@ -161,7 +165,7 @@ pub(crate) fn select(
 /// Chooses the cluster that a file describes. A name and a provider on the command line must agree with it.
 fn by_file(input: &SelectionInput<'_>, file: &DescribedCluster) -> Result<Selection, CommandError> {
     let DescribedCluster { file_name, provider, cluster, label, .. } = file;
-    if input.scope == ProviderScope::Only(Provider::Aws) && *provider != Provider::Aws {
+    if input.scope == ProviderScope::AWS && *provider != Provider::Aws {
         return Err(CommandError::usage(format!("{file_name} does not describe a cluster in AWS"))
             .hint("to create such a file: kvctl cluster init --provider aws"));
     }

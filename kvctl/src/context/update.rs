@@ -39,9 +39,9 @@ impl Contexts {
     }
 
     /// Removes the saved context of a deleted cluster, unless it belongs to another cluster of that name.
-    pub(crate) fn delete_own(state_dir: &Path, name: &str, provider: Provider) -> Result<(), CommandError> {
+    pub(crate) fn delete_own(state_dir: &Path, name: &str, provider: &str) -> Result<(), CommandError> {
         Self::update(state_dir, |contexts| {
-            if contexts.has_own(name, provider.name()) {
+            if contexts.has_own(name, provider) {
                 contexts.remove(name);
             }
             Ok(())
@@ -135,7 +135,7 @@ mod tests {
 
                 let is_owner = owner == provider.name();
                 assert_eq!(save(provider.name()).is_ok(), is_owner);
-                Contexts::delete_own(state, "prod", provider).expect("saved");
+                Contexts::delete_own(state, "prod", provider.name()).expect("saved");
                 let left = Contexts::load(state).expect("readable").contexts.remove("prod");
                 assert_eq!(left, (!is_owner).then(|| ClusterContext::sample("prod", owner)));
             }

@@ -17,7 +17,7 @@ use super::up::find_ansible;
 use super::{failure, observation};
 use crate::cluster::lifecycle::down_report::{DownReport, print_report};
 use crate::cluster::options::DownOptions;
-use crate::context::{Contexts, Provider};
+use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::ansible::{AnsibleWorkspace, Playbook};
@@ -55,7 +55,7 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, options: &DownO
 
     if options.delete_data {
         target.dir.remove(&lock)?;
-        Contexts::delete_own(&session.settings.state_dir, cluster.as_str(), Provider::Hosts)?;
+        Contexts::delete_own(&session.settings.state_dir, cluster.as_str(), super::PROVIDER)?;
     }
     drop(lock);
 

@@ -12,7 +12,7 @@ use super::target;
 use crate::cluster::lifecycle::down_report::{DownReport, print_report};
 use crate::cluster::options::DownOptions;
 use crate::cluster::request::ClusterRequest;
-use crate::context::{Contexts, Provider};
+use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::launch;
@@ -59,7 +59,7 @@ pub(crate) async fn run(
     delete_process_records(&dir, &topology);
     if options.delete_data {
         dir.remove(&lock)?;
-        Contexts::delete_own(&session.settings.state_dir, dir.cluster().as_str(), Provider::Local)?;
+        Contexts::delete_own(&session.settings.state_dir, dir.cluster().as_str(), "local")?;
     }
     drop(lock);
 

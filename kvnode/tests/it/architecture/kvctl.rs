@@ -200,14 +200,16 @@ fn untyped_errors(sources: &[SourceFile]) -> Vec<String> {
     broken.map(|source| source.path.clone()).collect()
 }
 
-/// Finds variants of `Provider` or `ClusterHandle` outside `dispatch`, and uses of clap in the lower layers.
+/// Finds variants of `Provider` or `ClusterHandle` outside `dispatch` and `context`, which selects the cluster.
+/// Also finds uses of clap in the lower layers.
 fn find_misplaced_dispatch_and_clap(sources: &[SourceFile]) -> Vec<String> {
     let variants =
         ["Provider", "ClusterHandle"].map(|name| ["Local", "Hosts", "Aws"].map(|one| format!("{name}::{one}")));
     let mut broken = Vec::new();
     for source in sources.iter().filter(|source| !source.is_test()) {
         let path = &source.path;
-        let named = variants.iter().flatten().filter(|variant| !path.starts_with(DISPATCH) && source.mentions(variant));
+        let may_choose = path.starts_with(DISPATCH) || source.module() == "context";
+        let named = variants.iter().flatten().filter(|variant| !may_choose && source.mentions(variant));
         broken.extend(named.map(|variant| format!("{path} names {variant}")));
         let is_lower_layer = ["cluster", "data", "provider", "runner"].contains(&source.module());
         if is_lower_layer && source.mentions("clap") {

@@ -23,7 +23,7 @@ use super::failure::{self, CommandStage};
 use super::state_dir;
 use crate::cluster::aws_target::saved_spec_file;
 use crate::cluster::lifecycle::save_context;
-use crate::context::{AwsEngine, AwsLocation, ClusterContext, Contexts, Provider};
+use crate::context::{AwsEngine, AwsLocation, ClusterContext, Contexts};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::material::{self, ClusterDirMaterial};
@@ -206,7 +206,7 @@ impl AwsTarget {
     ) -> Result<(), CommandError> {
         // A directory that is saved without its context would later be read with the other cluster's endpoint.
         let contexts = Contexts::load(&session.settings.state_dir)?;
-        contexts.check_name_is_free(&self.state_entry.label, Provider::Aws.name())?;
+        contexts.check_name_is_free(&self.state_entry.label, "aws")?;
 
         ClusterDir::ensure_dir(self.dir.root())?;
         let location = self.location(caller, engine);
@@ -296,7 +296,7 @@ impl AwsTarget {
     /// # Errors
     /// A file could not be removed. A second call resumes.
     pub(crate) fn delete_local_state(&self, session: &Session) -> Result<(), CommandError> {
-        Contexts::delete_own(&session.settings.state_dir, &self.state_entry.label, Provider::Aws)?;
+        Contexts::delete_own(&session.settings.state_dir, &self.state_entry.label, "aws")?;
         if self.dir.root().exists() {
             let lock = self.dir.lock()?;
             self.dir.remove(&lock)?;
