@@ -1,6 +1,6 @@
 //! Decides whether a cluster on hosts has lost all its data.
 //!
-//! A volume that is not mounted may hold a store or be blank. If the answer depends on one, `up` mounts it first, because
+//! A volume that is not mounted may hold a store or be blank. If the result depends on one, `up` mounts it first, because
 //! nodes that all start on blank volumes would form a new, empty ring.
 
 use futures_util::future::join_all;
@@ -18,7 +18,7 @@ use crate::session::Session;
 
 const NOT_STARTED_HINT: &str = "no node was started";
 
-/// What the hosts show of the cluster's data.
+/// The state of the cluster's data, as far as the hosts show it.
 pub(super) enum DataEvidence {
     /// A host has a store, runs its node or cannot be observed, or the cluster has never had data.
     NoLoss,

@@ -19,7 +19,7 @@ pub(crate) struct DownReport {
     pub(crate) killed: Vec<String>,
     /// Whether all data was deleted.
     pub(crate) data_deleted: bool,
-    /// What `--delete-data` had to leave.
+    /// The paths that `--delete-data` had to leave.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) data_kept: Vec<KeptData>,
 }
@@ -60,13 +60,13 @@ pub(crate) fn print_report(session: &Session, document: &DownReport) -> Result<E
     let what =
         if count == 0 { "was not running".to_owned() } else { format!("is stopped ({})", pluralize(count, "node")) };
     let data = if document.data_deleted {
-        "its data was deleted".to_owned()
+        "its data was deleted.".to_owned()
     } else if document.data_kept.is_empty() {
         "its data is kept; to start it again: kvctl cluster up".to_owned()
     } else {
         let places: Vec<String> = document.data_kept.iter().map(KeptData::to_string).collect();
-        format!("it was removed, but data stays in {}", places.join(", "))
+        format!("it was removed, but data stays in {}.", places.join(", "))
     };
-    session.ui.outcome(format!("Cluster {cluster} {what}; {data}."))?;
+    session.ui.outcome(format!("Cluster {cluster} {what}; {data}"))?;
     Ok(Exit::Ok)
 }
