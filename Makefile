@@ -51,7 +51,7 @@ test-all: test ## `make test`, then `make test-rest`
 test-rest: ## all other process tests, the emulated AWS, test machines, Terraform, playbooks, the chart, the book and Python
 	$(SUMMARY) sh .ci/test-rest.sh
 
-test-deep: ## the long tests: about fifteen hours, or only some parts (PARTS="machines upgrade")
+test-deep: ## the long tests: several hours, or only some parts (PARTS="machines upgrade")
 	$(SUMMARY) sh .ci/deep.sh $(PARTS)
 
 test-real-aws: ## create, operate and delete a cluster in YOUR AWS account; shows the cost and asks first

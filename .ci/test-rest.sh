@@ -21,11 +21,12 @@ check_without_rust() {
 # any_of ENTRY...: a nextest filter for the tests of these entries of selection.sh.
 any_of() { echo "($(printf 'test(~%s) | ' "$@")none())"; }
 
-# With the AWS SDK, kvctl and infra are other programs, so their tests of `make test` run again.
+# With the AWS SDK, kvctl is another program, so its tests of `make test` run again. infra only gains two modules.
 run_rust_tests() {
     # shellcheck disable=SC2086  # One word for each entry.
     done_before="(kind(lib) - $(any_of $slow_unit_tests)) | (binary(it) & $(any_of $guarantee_tests $command_tests))"
-    sh .ci/nextest.sh run --workspace --locked --filterset "package(kvctl) | package(kvctl-infra) | not ($done_before)"
+    with_sdk="package(kvctl) | package(kvctl-infra) & test(/^(provider::aws|user_data::tokens)::/)"
+    sh .ci/nextest.sh run --workspace --locked --filterset "$with_sdk | not ($done_before)"
 }
 
 check_without_rust &
