@@ -101,7 +101,7 @@ pub struct CheckContext<'a> {
 }
 
 impl<'a> CheckContext<'a> {
-    /// What reaches what. It is computed on first use.
+    /// The evaluation of all paths. It is computed on first use.
     pub(super) fn reachability(&self) -> &Reachability {
         self.memo.reachability.get_or_init(|| Reachability::of(self.network, self.snapshot, self.desired, self.drift))
     }

@@ -212,7 +212,7 @@ impl Addressing {
     }
 }
 
-/// What is needed to join launch templates and their users across stacks.
+/// Launch templates and their users, kept to be joined across stacks.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Launches {
@@ -230,7 +230,7 @@ pub(crate) struct SubnetAddressing {
     pub(crate) ipv6: Addressing,
 }
 
-/// What a launch template or its user says about new instances. An empty list is unset.
+/// The settings that a launch template or its user gives new instances. An empty list is unset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LaunchSettings {
     pub(crate) groups: Option<Vec<String>>,

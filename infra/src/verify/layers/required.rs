@@ -1,7 +1,7 @@
 //! Says which intended packets must arrive, and so which obstacles are faults.
 //!
 //! A rule can allow more than the specification provides a way for, as from the internet to an internal load balancer.
-//! In an existing VPC, only the cluster's own hosts are judged here, and `verify::owner` judges the rest.
+//! In an existing VPC, only the cluster's own hosts are checked here, and `verify::owner` checks the rest.
 
 use std::collections::BTreeMap;
 

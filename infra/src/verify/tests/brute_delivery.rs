@@ -16,7 +16,7 @@ use crate::verify::snapshot::Interface;
 /// An address of S3.
 pub(super) const S3: IpAddr = IpAddr::V4(Ipv4Addr::new(52, 216, 0, 9));
 
-/// What becomes of a packet. The fate of a path is the greatest of its hops.
+/// The outcome for a packet. The fate of a path is the greatest of its hops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fate {
     Arrives,

@@ -178,7 +178,7 @@ fn show(session: &Session, evaluation: &FixEvaluation) {
     }
 }
 
-/// Lists the steps. A rule to delete is named by what it allows, because nobody can confirm an id.
+/// Lists the steps. A rule to delete is named by what it allows, because a user cannot review an id.
 fn listing(plan: &Plan, snapshot: &Snapshot) -> String {
     let mut plan = plan.clone();
     for step in &mut plan.steps {

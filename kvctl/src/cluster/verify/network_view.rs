@@ -124,7 +124,7 @@ pub(super) fn print_report(
     matrix_text(session, matrix).map_or(Ok(()), |text| session.ui.line(format!("\n{text}")))
 }
 
-/// Shares one screen between the matrix and the report. After a pass, the matrix is the answer and is never cut.
+/// Shares one screen between the matrix and the report. After a pass, the matrix is the result and is never cut.
 fn print_screen(session: &Session, matrix: &TrafficMatrix, document: &VerifyDocument) -> Result<(), CommandError> {
     let rows = output::available_rows(session).saturating_sub(1);
     let shortest_report = output::count_rows(session, &output::render_in_rows(session, document, 0));

@@ -1,6 +1,6 @@
 //! Finds the obstacles at the two ends of a connection: security groups, listeners, and hosts that are not there.
 //!
-//! A host has the groups that are attached to it, whoever owns them.
+//! A host has the groups that are attached to it, including foreign ones.
 
 use std::collections::BTreeMap;
 

@@ -24,7 +24,7 @@ use crate::network::Network;
 use crate::resource::Direction;
 use crate::verify::snapshot::Snapshot;
 
-/// What stops a packet.
+/// The reason why a packet is stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Cause {
     Groups(HostRole),
@@ -120,7 +120,7 @@ pub(crate) struct Culprit {
     pub(crate) reason: String,
 }
 
-/// What becomes of one packet.
+/// The outcome of following one packet.
 pub(crate) enum Fate {
     Arrives,
     /// The resource with this id drops it.

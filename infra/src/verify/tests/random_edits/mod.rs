@@ -16,7 +16,7 @@ use crate::verify::finding::{VerifyReport, VerifyVerdict};
 use crate::verify::matrix::{Role, SourceKind, TrafficMatrix, TrafficState};
 use crate::verify::verify;
 
-/// One case, with the answers of the oracles and of the product.
+/// One case, with the results of the oracles and of the product.
 struct Comparison<'a> {
     case: &'a Case,
     prober: Prober<'a>,

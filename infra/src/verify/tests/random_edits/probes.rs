@@ -1,4 +1,4 @@
-//! Sends one packet of each kind that the edits can tell apart, and says which state it ought to have.
+//! Sends one packet of each kind that the edits can distinguish, and says which state it ought to have.
 //!
 //! The intent is restated here from the manual. The oracles say what happens.
 
