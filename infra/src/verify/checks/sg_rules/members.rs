@@ -33,7 +33,8 @@ struct AttachmentDiff {
 
 /// Compares attached and desired groups for every instance.
 fn attachment_diffs(context: &CheckContext<'_>) -> Vec<AttachmentDiff> {
-    let id_of = |key: &ResourceKey| context.drift.ids.iter().find(|(known, _)| known == key).map(|(_, id)| id.as_str());
+    // An instance that `up` would replace still has its groups until then.
+    let id_of = |key: &ResourceKey| context.compared.kept.get(key).map(|kept| kept.found.id.as_str());
     let mut diffs = Vec::new();
     for resource in context.desired {
         let Spec::Instance(instance) = &resource.spec else { continue };

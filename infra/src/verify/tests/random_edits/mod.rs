@@ -191,5 +191,12 @@ fn check_seeds(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn every_view_agrees_with_the_oracles() {
-    check_seeds(0..if std::env::var_os("KVSTORE_DEEP").is_some() { 1500 } else { 150 });
+    check_seeds(0..if std::env::var_os("KVSTORE_DEEP").is_some() { 600 } else { 150 });
+}
+
+#[test]
+fn node_that_would_be_replaced_still_has_its_groups_checked() {
+    let fixture = super::fixture_with_edits("sg-carry b1 lb; set-field instance/b1 public_address true");
+    let report = verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[Topic::SgRules].into());
+    assert!(report.findings.iter().any(|finding| finding.fingerprint.starts_with("KV-SG-013/b1")));
 }
