@@ -2,40 +2,42 @@
 # `make test-deep`: what takes too long for `make test-all`, by part. Without a word all parts run, one after another; words
 # name parts: `sh .ci/deep.sh machines upgrade`. Minutes are those of two cores, with everything compiled.
 #
-#   storage     power cuts, kills and flipped bits, many rounds          16   kvnode/src/storage
-#   simulation  every engine of infra over thousands of seeds            17   infra/src/apply
-#   repairs     every seeded defect of the network, repaired step by step  3   infra/src/verify
+#   storage     power cuts, kills and flipped bits, many rounds          ~4   kvnode/src/storage
+#   simulation  every engine of infra over hundreds of seeds             ~3   infra/src/apply
+#   repairs     seeded and random defects of the network, and repairs    ~6   infra/src/verify
 #   histories   a minute of kills and pauses, counters raised 1 000 times  6  kvnode/src/node
-#   soak        ten minutes under load in which nobody may be called dead 11  kvnode/protocol/src/membership
-#   kvsim       the daemon simulated: 10 000 seeds, days, 99 nodes        63  kvnode
-#   ring        every change of nodes under load and kills, damaged stores 20 kvnode/src/node, kvnode/src/server
-#   faults      twice ten minutes under faults, once with a million keys  30  kvnode, whatever orders, stores or moves
-#   churn       sessions, locks and rate limits through many GC cycles   70   kvnode/src/node/gc, kvnode/src/storage
+#   soak        a minute under load in which nobody may be called dead   ~2   kvnode/protocol/src/membership
+#   kvsim       the daemon simulated: 1 000 seeds, days, 99 nodes       ~12   kvnode
+#   ring        changes of nodes under load and kills, damaged stores    ~8   kvnode/src/node, kvnode/src/server
+#   faults      six minutes under faults, partly with 100 000 keys      ~10   kvnode, whatever orders, stores or moves
+#   churn       sessions, locks and rate limits through many GC cycles  ~18   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
-#   upgrade     from 0.5.0 and back; the tests and clients since 0.3.0   25  kvnode, kvctl/src/data, wire and stored formats
-#   aws         every drift, every fault, the rest of the tests            35 infra/src/provider/aws
-#   terraform   each module, terraform/ by hand, between the two engines 100  terraform, infra/src/terraform
+#   upgrade     from 0.6.0 and back; the tests and clients since 0.3.0  ~30   kvnode, kvctl/src/data, wire and stored formats
+#   aws         every drift, every fault, the long emulator tests       ~25   infra/src/provider/aws
+#   terraform   Terraform's engine: up, down, adoption, interruptions   ~35   terraform, infra/src/terraform
+#   terraform-changes  changes of nodes, drift and policies with it     ~25   the same, and kvctl/src/cluster/aws
+#   modules     each module, and terraform/ by hand                     ~20   terraform
 #   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
-#   differential `verify --changes` against what both tools really apply   15 infra/src/verify/{exposure,terraform}
-#   sweep       kvctl killed after each of its calls                       30 infra/src/apply
-#   mixtures    200 mixtures of faults                                     30 infra/src/apply
+#   differential `verify --changes` against what both tools really apply  ~3   infra/src/verify/{exposure,terraform}
+#   sweep       kvctl killed after every tenth of its calls              ~3   infra/src/apply
+#   mixtures    20 mixtures of faults                                    ~3   infra/src/apply
 #   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
-#   whole-aws   a cluster's life on machines behind the emulated AWS     165  terraform/nodes, kvctl/src/provider/aws
-#   takeover    a cluster that 0.5.0 created in the emulated AWS           20  terraform, kvctl/src/cluster/aws
+#   whole-aws   a cluster's life on machines behind the emulated AWS    ~40   terraform/nodes, kvctl/src/provider/aws
+#   takeover    a cluster that 0.6.0 created in the emulated AWS        ~12   terraform, kvctl/src/cluster/aws
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
-#   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}
+#   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}, kvnode/src/command
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
-#   fuzz        our parsers under cargo fuzz, ten minutes each           55   kvnode/fuzz, wire, stored and backup formats
+#   fuzz        our parsers under cargo fuzz, a minute each              ~4   kvnode/fuzz, wire, stored and backup formats
 #   dist        `make dist` on a clean machine; the Dockerfile, Compose, DNS 12 .ci/dist, infra/compose, Dockerfile
 #   kubernetes  the Helm chart on a real control plane, under load (root)  35  infra/kubernetes, kvctl/src/cluster/kubernetes
 #   arm         the arm64 daemon under qemu-user; a cluster moves to it    12  .ci/dist, dependencies of kvnode
 #   readme      README's first screen with a real release build            7   README.md, Makefile
 #   advisories  security advisories of all dependencies (needs the internet) 1  Cargo.lock
 #
-# The minutes of `terraform`, `whole-aws` and `takeover` are derived from single tests, timed on a busy machine.
+# Minutes with ~ are estimates. Searches run at a tenth of their size unless KVSTORE_FULL=1, from the seed KVSTORE_SEED.
 # A part runs the tests that are marked `#[ignore = "deep: PART"]`, and larger samples of some others.
 set -eu
 cd "$(dirname "$0")/.."
@@ -87,7 +89,7 @@ run() {
         KVSTORE_DEEP=1 tests --test it durability::
         ;;
     simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=$(size 3000) tests --lib apply::simulation ;;
-    repairs) KVSTORE_DEEP=1 tests --lib verify::tests::heal verify::tests::diagram verify::tests::traffic_matrix ;;
+    repairs) KVSTORE_DEEP=1 tests --lib verify::tests::heal verify::tests::diagram verify::tests::traffic_matrix verify::tests::random_edits ;;
     histories) KVSTORE_DEEP=1 tests --test it linearizability:: conditional:: updates:: ;;
     soak) KVSTORE_SOAK_SECONDS=$(size 600) tests --test it load_causes_no_false_deaths ;;
     kvsim)

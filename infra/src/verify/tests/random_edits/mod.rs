@@ -191,7 +191,9 @@ fn check_seeds(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn every_view_agrees_with_the_oracles() {
-    check_seeds(0..if std::env::var_os("KVSTORE_DEEP").is_some() { 600 } else { 150 });
+    let first = testkit::search::first_seed();
+    let count = if std::env::var_os("KVSTORE_DEEP").is_some() { 600 } else { 150 };
+    check_seeds(first..first + count);
 }
 
 #[test]
