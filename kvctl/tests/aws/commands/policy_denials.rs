@@ -109,7 +109,8 @@ fn create_neighbours(bed: &AwsTestBed) -> Vec<String> {
     let described = admin.ec2("DescribeInstances", &[]);
     let [instance, image, subnet, group, vpc, volume] =
         ["instanceId", "imageId", "subnetId", "groupId", "vpcId", "volumeId"].map(|name| described.value(name));
-    let balancer = admin.cluster_balancer().value("LoadBalancerArn");
+    let balancer =
+        admin.elb("DescribeLoadBalancers", &[("Names.member.1", "kvstore-prod-alb")]).value("LoadBalancerArn");
     let certificate = admin.elb("DescribeListeners", &[("LoadBalancerArn", &balancer)]).value("CertificateArn");
     let acls = admin.ec2("DescribeNetworkAcls", &[]);
     let [acl, association] = ["networkAclId", "networkAclAssociationId"].map(|name| acls.value(name));
