@@ -122,6 +122,10 @@ fn split_at_closing_quote(text: &str, quote: char) -> Option<(&str, &str)> {
     Some((&text[..end], &text[end + 1..]))
 }
 
+fn is_option(word: &Word<'_>) -> bool {
+    !word.quoted && word.text.starts_with('-') && !matches!(word.text, "-" | "->")
+}
+
 /// Whether a word is unlikely to be prose.
 fn looks_like_an_argument(word: &Word<'_>) -> bool {
     let is_rare_in_prose =
@@ -189,8 +193,7 @@ impl<'a> CommandScanner<'a> {
 
     /// Consumes a word. Returns false if it is not part of the command.
     fn consume(&mut self, word: &Word<'_>) -> bool {
-        let is_option = !word.quoted && word.text.starts_with('-') && !matches!(word.text, "-" | "->");
-        if is_option {
+        if is_option(word) {
             self.add(word);
             self.consume_values(word);
             return true;
@@ -247,7 +250,7 @@ impl<'a> CommandScanner<'a> {
         for taken in 0..max_values {
             let Some(value) = word_at(self.text, self.found.place.end) else { return };
             let is_optional = taken >= min_values;
-            if is_optional && !looks_like_an_argument(&value) {
+            if is_optional && (is_option(&value) || !looks_like_an_argument(&value)) {
                 return;
             }
             self.add(&value);
