@@ -46,8 +46,8 @@ fn assert_tags(census: &AccountInventory) {
         more.retain(|key| !common.iter().any(|(common, _)| common == key));
         let desired: &[&str] = match kind {
             "instance" => &["Name", "kvstore:role", "kvstore:user-data"],
-            // No node has booted, so no volume has been formatted.
-            "volume" => &["Name", "kvstore:format", "kvstore:role"],
+            // No node has booted, so no volume has been formatted. The account has copied the last tag from the instance.
+            "volume" => &["Name", "kvstore:format", "kvstore:role", "kvstore:user-data"],
             "parameter" if resource.ends_with("/key.pem") => &["Name", "kvstore:address", "kvstore:role"],
             _ => &["Name", "kvstore:role"],
         };

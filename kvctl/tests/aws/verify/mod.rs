@@ -118,7 +118,8 @@ fn load_balancer_vpc_and_tag_drift_is_reported() {
     for key in ["Environment", "ManagedBy", "Name", "Project", "Region", "kvstore:cluster", "kvstore:role"] {
         client.ec2("DeleteTags", &[("ResourceId.1", &id("sg-monitoring")), ("Tag.1.Key", key)]).xml();
     }
-    let expected = ["KV-LB-002", "KV-LB-006", "KV-NET-001", "KV-TAG-001", "KV-TAG-002", "KV-TAG-003", "KV-TAG-005"];
+    let expected =
+        ["KV-LB-002", "KV-LB-006", "KV-NET-001", "KV-SG-013", "KV-TAG-001", "KV-TAG-002", "KV-TAG-003", "KV-TAG-005"];
     assert_eq!(run_verify(&bed, "", Vec::new(), 10), expected);
 }
 
