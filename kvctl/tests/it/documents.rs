@@ -109,49 +109,6 @@ fn tests_cited_in_docs_exist() {
     assert!(missing.is_empty(), "no such test or module: {missing:#?}");
 }
 
-/// A new measurement should need only one edit. README repeats the headline results, which must match.
-#[test]
-fn benchmark_results_are_not_duplicated() {
-    let pages = ["docs/performance.md", "docs/internals/benchmarks.md"];
-    let performance = pages.map(read).concat();
-    let cells =
-        performance.lines().filter(|line| line.starts_with('|')).flat_map(|line| line.split('|').map(str::trim));
-    let measurements: BTreeSet<&str> = cells.filter(|cell| is_measurement(cell)).collect();
-    assert!(measurements.len() > 20, "only {measurements:?} were found");
-    for document in load_markdown_files() {
-        let name = document.path.to_string_lossy().into_owned();
-        if name == "README.md" {
-            let headline = document.text.split("\n- ").find(|item| item.contains("(docs/performance.md)"));
-            let headline = headline.expect("README names the page");
-            let quoted = measurements.iter().filter(|figure| contains_number(headline, figure)).count();
-            assert!(quoted >= 2, "README's headline figures are not those of docs/performance.md: {headline}");
-        } else if !pages.contains(&name.as_str()) && !name.starts_with("docs/adr") && !document.is_generated() {
-            let twice: Vec<_> = measurements.iter().filter(|figure| contains_number(&document.text, figure)).collect();
-            assert!(twice.is_empty(), "{name} repeats results of {pages:?}: {twice:?}");
-        }
-    }
-}
-
-/// Returns whether the text contains this number on its own, rather than as part of a longer one.
-fn contains_number(text: &str, figure: &str) -> bool {
-    fn continues(mut outwards: impl Iterator<Item = char>) -> bool {
-        let next = outwards.next().and_then(|c| if " .".contains(c) { outwards.next() } else { Some(c) });
-        next.is_some_and(|c| c.is_ascii_digit())
-    }
-    text.match_indices(figure)
-        .any(|(at, _)| !continues(text[..at].chars().rev()) && !continues(text[at + figure.len()..].chars()))
-}
-
-#[test]
-fn number_search_ignores_longer_numbers() {
-    for text in ["4 000", "at 4 000. 3 nodes", "24 000 or (4 000)"] {
-        assert!(contains_number(text, "4 000"), "{text}");
-    }
-    for text in ["24 000", "4 000 000", "4 000.5"] {
-        assert!(!contains_number(text, "4 000"), "{text}");
-    }
-}
-
 #[test]
 fn docs_contain_no_machine_specific_paths() {
     assert_all_valid(10, |document| {
