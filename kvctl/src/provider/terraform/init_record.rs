@@ -18,27 +18,35 @@ const PROVIDERS: &str = ".terraform/providers";
 /// A provider's file is at `HOST/NAMESPACE/NAME/VERSION/PLATFORM/FILE`.
 const PROVIDER_DEPTH: usize = 6;
 
-/// Whether nothing has changed since [`save`]. `settings` describes the program and the backend.
-pub(super) fn is_current(dir: &Path, settings: &str) -> bool {
-    fs::read_to_string(dir.join(RECORD)).is_ok_and(|recorded| recorded == digest(dir, settings))
+/// What an `init` depends on, besides the files of its directory.
+pub(super) struct InitInputs<'a> {
+    /// Describes the program and the backend.
+    pub(super) settings: &'a str,
+    /// The files that come and go without a need for `init`.
+    pub(super) ignored_files: &'a [&'a str],
+}
+
+/// Whether nothing has changed since [`save`].
+pub(super) fn is_current(dir: &Path, inputs: &InitInputs<'_>) -> bool {
+    fs::read_to_string(dir.join(RECORD)).is_ok_and(|recorded| recorded == digest(dir, inputs))
 }
 
 /// Records a successful `init`.
-pub(super) fn save(dir: &Path, settings: &str) -> Result<(), Error> {
+pub(super) fn save(dir: &Path, inputs: &InitInputs<'_>) -> Result<(), Error> {
     if dir.join(PROVIDERS).is_dir() {
-        write_if_changed(&dir.join(RECORD), &digest(dir, settings))?;
+        write_if_changed(&dir.join(RECORD), &digest(dir, inputs))?;
     }
     Ok(())
 }
 
-fn digest(dir: &Path, settings: &str) -> String {
-    let mut digest = Sha256::new_with_prefix(settings);
+fn digest(dir: &Path, inputs: &InitInputs<'_>) -> String {
+    let mut digest = Sha256::new_with_prefix(inputs.settings);
     for (_, text) in sources::SOURCES {
         digest.update(text);
     }
 
     // The directory may also hold files of the operator, which call a module or need a provider.
-    let configuration = entries(dir).into_iter().filter(|path| is_lasting_configuration(path));
+    let configuration = entries(dir).into_iter().filter(|path| is_lasting_configuration(path, inputs));
     for path in RESULTS.map(|name| dir.join(name)).into_iter().chain(configuration) {
         digest.update(Sha256::digest(fs::read(path).unwrap_or_default()));
     }
@@ -51,10 +59,10 @@ fn digest(dir: &Path, settings: &str) -> String {
     hex::encode(digest.finalize())
 }
 
-fn is_lasting_configuration(path: &Path) -> bool {
+fn is_lasting_configuration(path: &Path, inputs: &InitInputs<'_>) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_configuration = [".tf", ".tf.json", ".tofu"].iter().any(|suffix| name.ends_with(suffix));
-    is_configuration && !super::workspace::SINGLE_USE_FILES.contains(&name.as_ref())
+    is_configuration && !inputs.ignored_files.contains(&name.as_ref())
 }
 
 /// Lists the files of the providers that are installed below `root`, also through links.
@@ -78,6 +86,7 @@ mod tests {
 
     #[test]
     fn editing_or_deleting_anything_that_init_depends_on_needs_another_init() {
+        let [s3, local] = ["s3", "local"].map(|settings| InitInputs { settings, ignored_files: &["imports.tf"] });
         let files = [RESULTS.as_slice(), &["cache/provider", "mine.tf"]].concat();
         for (changed, is_deleted) in files.iter().flat_map(|name| [(name, false), (name, true)]) {
             let temporary = tempfile::tempdir().unwrap();
@@ -88,15 +97,15 @@ mod tests {
             }
             std::os::unix::fs::symlink(dir.join("cache"), version.join("linux_amd64")).unwrap();
             files.iter().for_each(|name| fs::write(dir.join(name), "first").unwrap());
-            assert!(!is_current(dir, "s3"));
+            assert!(!is_current(dir, &s3));
 
-            save(dir, "s3").unwrap();
+            save(dir, &s3).unwrap();
             fs::write(dir.join("imports.tf"), "import {}").unwrap();
-            assert!(is_current(dir, "s3") && !is_current(dir, "local"));
+            assert!(is_current(dir, &s3) && !is_current(dir, &local));
 
             let path = dir.join(changed);
             if is_deleted { fs::remove_file(path) } else { fs::write(path, "second") }.unwrap();
-            assert!(!is_current(dir, "s3"), "{changed}");
+            assert!(!is_current(dir, &s3), "{changed}");
         }
     }
 }

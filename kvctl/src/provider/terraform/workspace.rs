@@ -32,7 +32,7 @@ const REMOVALS: &str = "removals.tf";
 const EARLY_BALANCER: &str = "balancer_override.tf";
 const EARLY_BALANCER_TEXT: &str = include_str!("../../../../terraform/balancer_override.tf.example");
 /// These files apply to a single command, so those of an earlier one must not reach the next plan.
-pub(super) const SINGLE_USE_FILES: [&str; 5] = [LOCAL_BACKEND, IMPORTS, REMOVALS, STAGE_VARIABLES, EARLY_BALANCER];
+const SINGLE_USE_FILES: [&str; 5] = [LOCAL_BACKEND, IMPORTS, REMOVALS, STAGE_VARIABLES, EARLY_BALANCER];
 const PLAN: &str = "cluster.tfplan";
 const PLACEHOLDER_FILE: &str = "not-on-this-machine";
 const EXIT_SUCCESS: i32 = 0;
@@ -182,12 +182,13 @@ impl TerraformWorkspace {
 
         let backend = std::fs::read_to_string(self.dir.join(BACKEND)).unwrap_or_default();
         let settings = format!("{} {arguments:?} {backend}", self.binary.version());
-        if init_record::is_current(&self.dir, &settings) {
+        let inputs = init_record::InitInputs { settings: &settings, ignored_files: &SINGLE_USE_FILES };
+        if init_record::is_current(&self.dir, &inputs) {
             return Ok(());
         }
 
         self.run_init(&arguments, control).await?;
-        init_record::save(&self.dir, &settings)
+        init_record::save(&self.dir, &inputs)
     }
 
     async fn run_init(&self, arguments: &[&str], control: &mut RunControl<'_>) -> Result<(), Error> {
