@@ -129,8 +129,12 @@ fn aws_sdk_retries_are_disabled() {
     let reported: Vec<&SourceFile> =
         sources.iter().filter(|source| source.shipped_code().contains("RetryConfig::")).collect();
     assert_eq!(reported.len(), 1, "one place configures retries");
-    assert_eq!(reported[0].shipped_code().matches("RetryConfig::").count(), 1, "{}", reported[0].path);
-    assert!(reported[0].shipped_code().contains("RetryConfig::disabled()"), "{}", reported[0].path);
+
+    // Only the credential providers retry. The services' configuration is derived from theirs, and switches that off.
+    let code = reported[0].shipped_code();
+    assert_eq!(code.matches("RetryConfig::").count(), 2, "{}", reported[0].path);
+    assert!(code.contains("RetryConfig::standard().with_max_attempts(CREDENTIAL_ATTEMPTS)"), "{}", reported[0].path);
+    assert!(code.contains(".retry_config(RetryConfig::disabled())"), "{}", reported[0].path);
 }
 
 #[test]
