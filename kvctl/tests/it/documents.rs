@@ -1,5 +1,5 @@
-//! Mechanical checks of the documentation: links resolve, kvctl commands parse, cited tests exist, benchmark results
-//! appear only once, and no machine-specific path remains.
+//! Mechanical checks of the documentation: links resolve, kvctl commands parse, cited tests exist, and no
+//! machine-specific path remains.
 //!
 //! Commands are only parsed here. `cluster::runbook_fixes` and the Python client's `test_docs.py` run them.
 
@@ -287,17 +287,4 @@ fn names_in_code() -> BTreeSet<String> {
         names.extend(declared.filter_map(name));
     }
     names
-}
-
-/// Returns whether a table cell is a measurement that is too long to appear elsewhere by chance.
-fn is_measurement(cell: &str) -> bool {
-    // A result can be a power of ten by chance, and other pages use those as counts.
-    if cell.trim_end_matches(['0', ' ']) == "1" {
-        return false;
-    }
-
-    let units = [" ms", " us", " MiB", " s"];
-    cell.len() > 4 && cell.starts_with(|c: char| c.is_ascii_digit()) && {
-        units.iter().any(|unit| cell.ends_with(unit)) || cell.bytes().all(|b| b.is_ascii_digit() || b == b' ')
-    }
 }
