@@ -5,7 +5,7 @@
 use crate::shell_host;
 
 /// Starts three nodes, which have no address in the cluster's network until `addresses add`. n1 has no seed, so no
-/// route tells it which address is right.
+/// route shows which address is right.
 const HOSTS: &str = r#"
     mount -t tmpfs tmpfs /run
     ip link add lan up type bridge

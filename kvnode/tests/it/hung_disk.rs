@@ -1,4 +1,4 @@
-//! A node whose disk hangs still exits when it is told to stop, and says why it could not stop cleanly.
+//! A node whose disk hangs still exits on a signal to stop, and says why it could not stop cleanly.
 //!
 //! The library of the benchmarks makes its syncs wait while a file with the name of its address exists.
 

@@ -18,7 +18,7 @@ const PROVIDERS: &str = ".terraform/providers";
 /// A provider's file is at `HOST/NAMESPACE/NAME/VERSION/PLATFORM/FILE`.
 const PROVIDER_DEPTH: usize = 6;
 
-/// What an `init` depends on, besides the files of its directory.
+/// The inputs of an `init`, besides the files of its directory.
 pub(super) struct InitInputs<'a> {
     /// Describes the program and the backend.
     pub(super) settings: &'a str,
