@@ -70,8 +70,10 @@ fn has_findings_in(context: &CheckContext<'_>, topics: &[Topic]) -> bool {
 
 fn check_blocked_flows(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let rows = context.reachability().required_rows(context.network, context.desired);
-    let blocked: Vec<(&ReachabilityRow, &FlowBlockage)> =
+    let mut blocked: Vec<(&ReachabilityRow, &FlowBlockage)> =
         rows.iter().filter_map(|row| Some((row, row.stop.as_ref()?))).collect();
+    // Each flow is reported once, and a detour must not hide a row that is blocked.
+    blocked.sort_by_key(|(_, blockage)| blockage.is_diverted);
 
     // If drift blocks a flow, one of these topics reports the cause. They do not report a flow that is blocked by
     // design, which means that the desired configuration blocks it too.
@@ -137,9 +139,17 @@ fn finding(check: &Check, row: &ReachabilityRow, stop: &FlowBlockage) -> Finding
     let ReachabilityRow { from, to, .. } = row;
     let subject = FindingSubject { kind: Some(kind), id: stop.id.clone(), name: String::new() };
     let fingerprint_item = format!("{from}/{to}/{}", service_label(&stop.packet));
-    Finding {
+    let severity = if stop.is_diverted {
+        // The packets may arrive. The checks of the network judge the route itself.
+        Severity::Info
+    } else if row.extra {
         // A flow from a user's extra rule in cluster.yaml matters less, because no replica depends on it.
-        severity: if row.extra { Severity::Medium } else { check.severity },
+        Severity::Medium
+    } else {
+        check.severity
+    };
+    Finding {
+        severity,
         witness: (!stop.is_diverted).then(|| Witness::blocked(stop.packet)),
         because: vec![stop.id.clone()],
         ..check.finding(subject, &[fingerprint_item], &PathDefect::Blocked { row, stop })

@@ -148,7 +148,8 @@ impl Reachability {
         obstacles.fold(packets.difference(&self.ignored), |left, obstacle| left.difference(&obstacle.requests))
     }
 
-    /// Merges flows that differ only in their zones into one row, which shows the first of their blockages.
+    /// Merges flows that differ only in their zones into one row. It shows the first of their blockages that drops
+    /// packets, or else the first detour.
     pub(crate) fn required_rows(&self, network: &Network, desired: &[DesiredResource]) -> Vec<ReachabilityRow> {
         let planned = LazyCell::new(|| {
             let snapshot = Snapshot::as_specified(network.cluster(), desired);
@@ -176,10 +177,13 @@ impl Reachability {
         for (flow, blockages) in self.flows.iter().zip(&self.blockages) {
             let from = flow.from.name().to_owned();
             let to = flow.to.name().to_owned();
-            let first_stop = || blockages.iter().find_map(|obstacle| stop_at(flow, obstacle));
+            let stops = |effect| blockages.iter().filter(move |obstacle| obstacle.effect == effect);
+            let first_stop = || stops(Effect::Drops).chain(stops(Effect::Hides)).find_map(|one| stop_at(flow, one));
             if let Some(row) = rows.iter_mut().find(|row| row.reason == flow.reason && row.from == from && row.to == to)
             {
-                row.stop = row.stop.take().or_else(first_stop);
+                if row.stop.as_ref().is_none_or(|stop| stop.is_diverted) {
+                    row.stop = row.stop.take().into_iter().chain(first_stop()).min_by_key(|stop| stop.is_diverted);
+                }
                 continue;
             }
             let reason = flow.reason.clone();

@@ -91,7 +91,7 @@ pub(super) fn blockages(
     let intended =
         PacketSet::of(&flows.iter().map(|flow| flow.request.clone()).collect::<Vec<_>>()).difference(&ignored);
     let with_way = intended.difference(&without_way(network, delivery));
-    // The specification names every route of its own VPC, so a detour is a fault even if its end cannot be seen.
+    // The specification names every route of its own VPC, so a detour is reported even if its end cannot be seen.
     let faults =
         || delivery.obstacles.iter().filter(|one| one.effect == Effect::Drops || matches!(one.cause, Cause::Route(_)));
 

@@ -160,9 +160,11 @@ fn reachability_alone_fails_if_the_matrix_shows_open_or_blocked_traffic() {
         let Some(matrix) = TrafficMatrix::of(fixture.observed_network()) else { continue };
         let report = verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[Topic::Reachability].into());
 
-        // Path MTU discovery is no connection, and has checks of its own.
-        let mut entries = matrix.entries.iter().filter(|entry| entry.ports != "icmp/3/4");
-        let is_marked = entries.any(|entry| entry.state >= TrafficState::Blocked);
+        // Path MTU discovery is no connection, and other checks report it if it is blocked.
+        let is_marked = matrix.entries.iter().any(|entry| match entry.state {
+            TrafficState::Blocked => entry.ports != "icmp/3/4",
+            state => state == TrafficState::Open,
+        });
         if is_marked != (report.verdict == VerifyVerdict::Fail) {
             wrong.push(format!("{}\n{}\n{:?}", defect.line, table(&fixture), report.findings));
         }

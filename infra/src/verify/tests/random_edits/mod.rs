@@ -57,13 +57,16 @@ impl Comparison<'_> {
     }
 
     fn compare_reachability(&mut self) {
-        let verdict = self.report(Topic::Reachability).verdict;
-        let is_wrong = |probe: &&Probe| {
-            probe.is_diverted || matches!(probe.state, Some(TrafficState::Blocked | TrafficState::Open))
-        };
+        let VerifyReport { verdict, findings, .. } = self.report(Topic::Reachability);
+        let is_wrong = |probe: &&Probe| matches!(probe.state, Some(TrafficState::Blocked | TrafficState::Open));
         let wrong = self.probes.iter().find(is_wrong);
         if verdict != if wrong.is_some() { VerifyVerdict::Fail } else { VerifyVerdict::Pass } {
             self.faults.push(format!("reachability: {verdict:?} for {:?}", wrong.map(|probe| probe.packet)));
+        }
+
+        let is_diverted = self.probes.iter().any(|probe| probe.is_diverted);
+        if wrong.is_none() && is_diverted != findings.iter().any(|finding| finding.summary.contains("is diverted")) {
+            self.faults.push(format!("reachability: diverted is {is_diverted}, but it reports {findings:?}"));
         }
     }
 
