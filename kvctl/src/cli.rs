@@ -63,7 +63,7 @@ pub enum Command {
     /// Garbage-collect deleted keys now to free their disk space
     #[command(after_help = "Example:\n  kvctl compact --timeout 10m")]
     Compact(compact::CompactArgs),
-    /// List, add, drain, replace and remove nodes
+    /// List, add, drain, replace, remove, stop and start nodes
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  kvctl node list\n  kvctl node drain b2 --dry-run")]
     Node(node::Command),

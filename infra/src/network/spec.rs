@@ -33,7 +33,7 @@ pub struct NetworkSpec {
     /// Whether the CA key and the admin token are stored in AWS; `None` stores those of a new cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub share_secrets: Option<bool>,
-    /// TOML lines that `rolling-restart --config` has added to the nodes' configuration. They are not in cluster.yaml.
+    /// The TOML lines that new instances add to their configuration. kvctl records them apart from the specification.
     #[serde(skip)]
     pub node_settings: String,
     /// Additional tags for every taggable resource.

@@ -149,7 +149,7 @@ pub enum Blocker {
     /// The plan changes a setting that is fixed when the cluster forms.
     #[error(
         "the cluster was formed with {formed} {what}, which cannot be changed to {desired}; keep the current {what}, \
-         or create a new cluster"
+         or create a new cluster from a backup with --restore-from"
     )]
     Fixed {
         /// The setting that cannot change: `replicas` or `partitions`.

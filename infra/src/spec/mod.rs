@@ -18,7 +18,7 @@ mod tree;
 use std::fmt;
 
 #[doc(hidden)]
-pub use parse::{overrides_nodes_per_zone, policy_warnings};
+pub use parse::{overrides_nodes_per_zone, parse_with_node_settings, policy_warnings};
 pub use parse::{parse, parse_policy};
 pub use render::render;
 #[doc(hidden)]

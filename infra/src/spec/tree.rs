@@ -30,6 +30,11 @@ impl YamlSection {
     pub(super) fn path(&self) -> &str {
         &self.path
     }
+
+    /// Returns the keys that are strings.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.map.keys().filter_map(Value::as_str)
+    }
 }
 
 /// An item of a YAML list.
@@ -128,7 +133,7 @@ impl YamlReader {
     }
 
     /// Whether an error was already reported for this path or an ancestor.
-    fn has_problem_at(&self, path: &str) -> bool {
+    pub(super) fn has_problem_at(&self, path: &str) -> bool {
         let ends = path.match_indices(['.', '[']).map(|(end, _)| end).chain([path.len()]);
         ends.into_iter().any(|end| self.problem_paths.contains(&path[..end]))
     }
@@ -247,31 +252,34 @@ impl YamlReader {
         }
     }
 
-    /// Reads a mapping from arbitrary keys to strings. Returns `None` if it is absent, null or not a mapping.
+    /// Reads a mapping from arbitrary keys to strings. Returns `None` if it is absent, null or not a mapping. An entry
+    /// with an unreadable key or value is reported and left out.
     pub(super) fn string_map(&mut self, section: &YamlSection, key: &str) -> Option<BTreeMap<String, String>> {
-        let path = join_path(&section.path, key);
-        let map = match section.map.get(key)? {
+        let value = section.map.get(key).filter(|value| !value.is_null())?;
+        let section = self.section_with_any_keys(value, join_path(&section.path, key))?;
+        Some(section.keys().filter_map(|key| Some((key.to_owned(), self.text(&section, key)?))).collect())
+    }
+
+    /// Returns a top-level mapping with arbitrary keys, or `None` if it is absent or not a mapping.
+    pub(super) fn open_section(&mut self, key: &str) -> Option<YamlSection> {
+        let value = self.root.get(key)?.clone();
+        self.section_with_any_keys(&value, key.to_owned())
+    }
+
+    fn section_with_any_keys(&mut self, value: &Value, path: String) -> Option<YamlSection> {
+        let map = match value {
             Value::Mapping(map) => map.clone(),
-            Value::Null => return None,
+            Value::Null => Mapping::new(),
             other => {
-                self.add_problem(
-                    &path,
-                    format!("{} is not a mapping", describe_type(other)),
-                    "write one per line: key: value",
-                );
+                let reason = format!("{} is not a mapping", describe_type(other));
+                self.add_problem(&path, reason, "write one per line: key: value");
                 return None;
             }
         };
-        Some(self.string_entries(&YamlSection { path, map }))
-    }
-
-    /// Reads every entry of a section as text. An entry with an unreadable key or value is reported and left out.
-    fn string_entries(&mut self, section: &YamlSection) -> BTreeMap<String, String> {
-        let string_keys: Vec<&str> = section.map.keys().filter_map(Value::as_str).collect();
-        if string_keys.len() < section.map.len() {
-            self.add_problem(&section.path, "a key is not a string", "put it in quotes");
+        if !map.keys().all(Value::is_string) {
+            self.add_problem(&path, "a key is not a string", "put it in quotes");
         }
-        string_keys.into_iter().filter_map(|key| Some((key.to_owned(), self.text(section, key)?))).collect()
+        Some(YamlSection { path, map })
     }
 
     /// Reads a string that may be absent or null.

@@ -63,8 +63,8 @@ struct ScriptSettings {
     sha256: String,
     /// The path prefix of the SSM parameters, without a trailing slash.
     parameters: String,
-    /// The CIDR blocks whose `X-Forwarded-For` header the node logs.
-    proxies: Vec<String>,
+    /// The CIDR blocks whose `X-Forwarded-For` header the node logs, as a TOML value.
+    proxies: String,
     /// Whether the instance has no route to the internet.
     offline: bool,
 }
@@ -103,7 +103,7 @@ impl ScriptSettings {
             sha256: inputs.artifact_sha256.clone(),
             // An empty name yields the SSM path under which all parameters of the cluster are stored.
             parameters: network.parameter("").trim_end_matches('/').to_owned(),
-            proxies: trusted_proxies(network),
+            proxies: default_trusted_proxy(network),
             offline: network.is_offline(),
         }
     }
@@ -121,7 +121,7 @@ impl ScriptSettings {
             ("SCRIPT_SHA256", scripts::BOOT.sha256()),
             ("PARAMETERS", self.parameters.clone()),
             ("OFFLINE", shell::flag(self.offline)),
-            ("PROXIES", if self.proxies.is_empty() { String::new() } else { configuration::toml_array(&self.proxies) }),
+            ("PROXIES", self.proxies.clone()),
             ("CONFIG", configuration::render(self).trim_end().to_owned()),
             ("UNIT", UNIT.trim_end().to_owned()),
         ];
@@ -129,6 +129,14 @@ impl ScriptSettings {
             format!("#!/bin/bash\n# Makes this machine node {} of {}; written by kvctl.\n", self.node, self.cluster);
         [head, shell::assignments(&settings), "\n".to_owned(), loader_without_comments()].concat()
     }
+}
+
+/// Returns the TOML value of `trusted-proxy` for a node whose settings lack it; empty if there is none.
+#[doc(hidden)]
+#[must_use]
+pub fn default_trusted_proxy(network: &Network) -> String {
+    let proxies = trusted_proxies(network);
+    if proxies.is_empty() { String::new() } else { configuration::toml_array(&proxies) }
 }
 
 /// Returns the load balancer's subnets, unless they are in an existing VPC, where others could forge a client address.

@@ -8,6 +8,7 @@ use infra::topology::ClusterName;
 use super::layout::LayoutOptions;
 use super::spec_file::SpecFile;
 use crate::error::CommandError;
+use crate::rolling::settings::NodeSettings;
 
 /// One cluster, which need not exist yet.
 #[derive(Debug, Clone)]
@@ -36,6 +37,11 @@ impl ClusterRequest {
     /// Returns the specification in the file.
     pub(crate) fn specification(&self) -> Option<&Specification> {
         self.file.as_ref().map(|file| &file.specification)
+    }
+
+    /// Returns the `node_settings` in the file.
+    pub(crate) fn node_settings(&self) -> Option<&NodeSettings> {
+        self.file.as_ref()?.node_settings.as_ref()
     }
 
     /// Validates the cluster's name.

@@ -6,16 +6,20 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
-use infra::spec::{self, MAX_BYTES, Specification};
+use infra::spec::{self, MAX_BYTES, SpecError, Specification};
 
 use crate::advice::quote_path;
 use crate::error::CommandError;
+use crate::provider::node_settings;
+use crate::rolling::settings::NodeSettings;
 use crate::state::read_bounded;
 
 /// The content of the file that `-f` names.
 #[derive(Debug, Clone)]
 pub(crate) struct SpecFile {
     pub(crate) specification: Specification,
+    /// `None` if the file lacks the key, which leaves the nodes' settings as they are.
+    pub(crate) node_settings: Option<NodeSettings>,
     path: PathBuf,
     text: String,
     /// Whether it came from standard input or a pipe, which no later command can read.
@@ -30,7 +34,9 @@ impl SpecFile {
     pub(crate) fn read(path: &Path) -> Result<Self, CommandError> {
         let is_stream = is_stdin(path) || path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
         let text = if is_stdin(path) { read_stdin()? } else { read_text(path)? };
-        let file = Self { specification: parse(path, &text)?, path: path.to_owned(), text, is_stream };
+        let parsed = spec::parse_with_node_settings(&text, node_settings::find_problem);
+        let (specification, node_settings) = parsed.map_err(|error| invalid_file_error(path, &error))?;
+        let file = Self { specification, node_settings, path: path.to_owned(), text, is_stream };
 
         // An empty file means the default cluster, but an empty pipe usually means that its writer failed.
         if is_stream && file.is_empty() {
@@ -88,7 +94,7 @@ pub(crate) fn described_cluster(specification: &Specification) -> &str {
 /// # Errors
 /// The file is missing, too large or invalid. All problems are listed with their line numbers.
 pub(crate) fn read_specification(path: &Path) -> Result<Specification, CommandError> {
-    parse(path, &read_text(path)?)
+    spec::parse(&read_text(path)?).map_err(|error| invalid_file_error(path, &error))
 }
 
 pub(crate) fn is_stdin(path: &Path) -> bool {
@@ -115,8 +121,8 @@ fn read_text(path: &Path) -> Result<String, CommandError> {
         .map_err(|error| CommandError::usage(format!("cannot read {}", path.display())).because(&error))
 }
 
-fn parse(path: &Path, text: &str) -> Result<Specification, CommandError> {
-    spec::parse(text).map_err(|error| CommandError::usage(format!("{} has {error}", describe(path))))
+fn invalid_file_error(path: &Path, error: &SpecError) -> CommandError {
+    CommandError::usage(format!("{} has {error}", describe(path)))
 }
 
 fn describe(path: &Path) -> String {

@@ -13,6 +13,7 @@ use infra::verify::snapshot::{Snapshot, UnseenQuery};
 use super::aws_target::AwsTarget;
 use super::health::check::{DataCheck, DoctorCheck};
 use super::lifecycle::listing::ListedCluster;
+use super::lifecycle::node_settings::RecordedSettings;
 use super::logs::{LogOptions, LogSink};
 use super::options::{
     AdoptOptions, AffectedCredentials, ApiAccess, DownOptions, PlanOptions, ShareOptions, TerraformOptions, UpOptions,
@@ -56,6 +57,10 @@ pub(crate) async fn terraform(_: &Session, _: &ClusterRequest, _: &TerraformOpti
 }
 
 pub(crate) async fn rolling_restart(_: &Session, _: &ClusterRequest, _: &RollOptions) -> Result<Exit, CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) fn recorded_settings(_: &AwsTarget) -> Result<RecordedSettings, CommandError> {
     Err(unavailable())
 }
 

@@ -89,8 +89,8 @@ impl<'a> CommandProperties<'a> {
             Command::Bench(_) => Self::through_api(Effect::Writes, ApiAccess::EachNode)
                 .with_preparation(Preparation::SshTunnels(ApiAccess::EachNode)),
 
-            Command::RollingRestart(_)
-            | Command::Drill(
+            Command::RollingRestart(args) => Self::from_state(Effect::Manages, args.select()),
+            Command::Drill(
                 drill::Command::ZoneLoss(_)
                 | drill::Command::NodeLoss(_)
                 | drill::Command::Partition(_)
@@ -193,6 +193,9 @@ impl<'a> CommandProperties<'a> {
             | node::Command::Undrain(_)
             | node::Command::Decommission(_)
             | node::Command::Replace(_) => Self::through_api(Effect::Manages, ApiAccess::AnyNode),
+            node::Command::Stop(_) | node::Command::Start(_) => {
+                Self::from_state(Effect::Manages, ClusterArguments::default())
+            }
             node::Command::Shell(_) => {
                 Self::from_state(Effect::Writes, ClusterArguments::default()).without_idle_notice()
             }

@@ -7,19 +7,24 @@ use std::time::Duration;
 
 use infra::topology::{NodeName, ZoneName};
 
-use crate::cluster::dispatch::{self, Target};
+use crate::cluster::dispatch::{self, ClusterArguments, Target};
 pub use crate::compat::commands::run_rolling_restart as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::rolling::change::RollChange;
+use crate::rolling::change::{HostPatch, RollChange};
 use crate::rolling::order::MaxUnavailable;
-use crate::runner::rolling::RollOptions;
+use crate::runner::rolling::{RollOptions, RollPurpose};
 use crate::session::Session;
 use crate::units;
 
 /// Restart nodes one at a time, without downtime.
 #[derive(Debug, Clone, clap::Args)]
 pub struct RollingRestartArgs {
+    /// Name of the cluster [default: that of the context, or local]
+    name: Option<String>,
+    /// Specification file that identifies the cluster; its changes are not applied
+    #[arg(short, long, value_name = "CLUSTER.YAML")]
+    file: Option<PathBuf>,
     /// Restart only this node; may be repeated
     #[arg(long = "node", value_name = "NODE")]
     pub nodes: Vec<NodeName>,
@@ -29,8 +34,8 @@ pub struct RollingRestartArgs {
     /// How many nodes of one zone may be down at once, or `zone` for all of them
     #[arg(long, value_name = "N|zone", default_value = "1")]
     pub max_unavailable: MaxUnavailable,
-    /// Show the restart order and the replicas that stay available, without restarting (exit 0: safe, 13: would be
-    /// refused)
+    /// Check the change and show the restart order, without restarting (exit 13: the cluster is unsafe or the change
+    /// is rejected; an unfinished roll is only a warning)
     #[arg(long)]
     pub dry_run: bool,
     /// Resume an unfinished rolling restart
@@ -39,7 +44,7 @@ pub struct RollingRestartArgs {
     /// Abandon an unfinished rolling restart: put drained nodes back in service and restart no others
     #[arg(long, conflicts_with_all = ["resume", "nodes", "zones", "max_unavailable", "dry_run", "upgrade", "config", "certs"])]
     pub abandon: bool,
-    /// Time limit for each step of a restarted node's return to service
+    /// Time limit for each step of a restarted node's return to service; --exec and --reboot together are one step
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = units::parse_duration_arg)]
     pub timeout: Duration,
     /// How long a node must stay healthy before the next one is restarted; 0s skips the latency check
@@ -51,6 +56,33 @@ pub struct RollingRestartArgs {
     pub accept_outage: bool,
     #[command(flatten)]
     pub desired: RolloutArgs,
+    #[command(flatten)]
+    patch: PatchArgs,
+}
+
+impl RollingRestartArgs {
+    pub(crate) fn select(&self) -> ClusterArguments<'_> {
+        ClusterArguments::new(self.name.as_deref(), self.file.as_deref(), None)
+    }
+}
+
+/// The work on each host. It is never rolled back, so it excludes a change that would be.
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Patching (hosts)")]
+#[group(multiple = true, conflicts_with_all = ["resume", "abandon", "upgrade", "config", "certs"])]
+struct PatchArgs {
+    /// Run this shell command as root on each host, while its node is stopped; a failure stops the roll
+    #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    exec: Option<String>,
+    /// Reboot each host, after the command of --exec
+    #[arg(long)]
+    reboot: bool,
+}
+
+impl PatchArgs {
+    fn patch(&self) -> Option<HostPatch> {
+        (self.exec.is_some() || self.reboot).then(|| HostPatch { exec: self.exec.clone(), reboot: self.reboot })
+    }
 }
 
 /// The changes to roll out. The first node is a canary, and is rolled back if it does not become healthy.
@@ -90,6 +122,7 @@ pub(crate) async fn run_on(
     args: &RollingRestartArgs,
 ) -> Result<Exit, CommandError> {
     let options = RollOptions {
+        purpose: RollPurpose::RollingRestart,
         nodes: args.nodes.clone(),
         zones: args.zones.clone(),
         max_unavailable: args.max_unavailable,
@@ -100,6 +133,7 @@ pub(crate) async fn run_on(
         soak: args.soak,
         accept_outage: args.accept_outage,
         change: args.desired.change(),
+        patch: args.patch.patch(),
     };
     dispatch::rolling_restart(session, target, &options).await
 }

@@ -73,7 +73,7 @@ pub async fn run_rolling_restart(
     session: &Session,
     args: &rolling_restart::RollingRestartArgs,
 ) -> Result<Exit, CommandError> {
-    rolling_restart::run_on(session, &Target::resolve(session, &ClusterArguments::default())?, args).await
+    rolling_restart::run_on(session, &Target::resolve(session, &args.select())?, args).await
 }
 
 /// Runs `kvctl terraform`.

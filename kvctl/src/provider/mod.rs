@@ -1,5 +1,6 @@
 //! The mechanisms that reach a cluster: `local` processes, `hosts` over ssh and Ansible, `aws` through Systems Manager,
-//! and `terraform`. `nodes` has what they share once the nodes answer. `external_tool` runs external tools, `embedded`
+//! and `terraform`. `nodes` has what they share once the nodes answer, and `node_settings` the format of the
+//! nodes' settings. `external_tool` runs external tools, `embedded`
 //! writes embedded files, `digest` hashes files, and `binary_check` checks with `elf` that a binary suits a machine.
 //! `saved_plan` converts a binary Terraform plan to JSON.
 //!
@@ -16,6 +17,7 @@ pub mod embedded;
 mod external_tool;
 pub mod hosts;
 pub mod local;
+pub(crate) mod node_settings;
 pub mod nodes;
 pub(crate) mod saved_plan;
 #[cfg(feature = "aws")]

@@ -18,6 +18,17 @@ pub struct RollChange {
     pub certificates: bool,
 }
 
+/// Work on a node's host while the node is stopped. It is not part of [`RollChange`], because it cannot be rolled back.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HostPatch {
+    /// A shell command to run as root.
+    pub exec: Option<String>,
+    /// Whether the host reboots afterwards.
+    pub reboot: bool,
+}
+
 /// Whether a node restarts with the change or without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

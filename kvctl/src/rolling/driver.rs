@@ -8,8 +8,9 @@ use std::time::Duration;
 use infra::topology::NodeName;
 use serde::{Deserialize, Serialize};
 
-use super::change::ChangeSide;
+use super::change::{ChangeSide, RollChange};
 use super::observation::ClusterObservation;
+use super::settings::ObservedSettings;
 
 /// An action that a driver executes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,33 @@ pub enum RollAction {
         /// The nodes to probe through, one per zone.
         through: Vec<String>,
     },
+    /// Shuts the daemon down gracefully.
+    Stop { node: String },
+    /// Starts the daemon unless it is running.
+    Start { node: String },
+    /// Succeeds only if the host shows that the roll's command has succeeded, and that it has rebooted if it had to.
+    /// After a failure, the next restart runs the command again.
+    ConfirmPatch { node: String },
+}
+
+/// The result of checking a change without applying it.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ChangeCheck {
+    Accepted,
+    /// The change would fail, for this reason.
+    Rejected(String),
+    /// This text says what could not be checked, and why.
+    Unchecked(String),
+}
+
+impl ChangeCheck {
+    /// The result for a binary that is not on the canary's machine yet. Its restart checks before it stops the node.
+    pub(crate) fn before_upload() -> Self {
+        Self::Unchecked(
+            "whether the new binary accepts the configuration; the canary checks that after the upload".to_owned(),
+        )
+    }
 }
 
 /// A failed action, with a human-readable reason. The roll decides whether to retry.
@@ -46,6 +74,11 @@ impl ActionError {
             source = cause.source();
         }
         Self { reason }
+    }
+
+    /// The error of a provider whose nodes have no hosts to patch.
+    pub(crate) fn cannot_patch(node: &str) -> Self {
+        Self { reason: format!("{node} has no host that kvctl can patch") }
     }
 }
 
@@ -122,6 +155,18 @@ pub trait RollDriver {
 
     /// Returns the names of all nodes.
     fn nodes(&self) -> Vec<NodeName>;
+
+    /// Checks a change for the nodes of a roll, of which the first is the canary. It changes no node.
+    #[doc(hidden)]
+    fn check(&self, _change: &RollChange, _nodes: &[NodeName]) -> impl Future<Output = ChangeCheck> {
+        async { ChangeCheck::Unchecked("the change, because this provider has no check".to_owned()) }
+    }
+
+    /// Reads the shared settings of each node.
+    #[doc(hidden)]
+    fn settings(&self) -> impl Future<Output = ObservedSettings> {
+        async { ObservedSettings::new() }
+    }
 }
 
 // Names of release 0.3.0.

@@ -6,7 +6,7 @@
 use infra::topology::NodeName;
 use serde::{Deserialize, Serialize};
 
-use super::change::{ChangeSide, RollChange};
+use super::change::{ChangeSide, HostPatch, RollChange};
 use super::latency::TrafficSummary;
 use super::observation::{ClusterObservation, RollNodeReport};
 use super::order::MaxUnavailable;
@@ -24,6 +24,10 @@ pub struct RollJournal {
     /// The roll's start time, in RFC 3339.
     pub begun: String,
     pub change: RollChange,
+    /// Omitted if there is none, so that earlier releases can resume an ordinary roll.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub patch: Option<HostPatch>,
     #[serde(rename = "wish")]
     pub options: JournalOptions,
     /// The remaining nodes in order, including the current batch.
@@ -90,7 +94,18 @@ impl RollJournal {
     /// Creates the journal of a roll that has not begun.
     #[must_use]
     pub fn new(id: String, begun: String, change: RollChange, options: JournalOptions, nodes: Vec<NodeName>) -> Self {
-        Self { version: VERSION, id, begun, change, options, left: nodes, batch: None, done: Vec::new(), before: None }
+        Self {
+            version: VERSION,
+            id,
+            begun,
+            change,
+            patch: None,
+            options,
+            left: nodes,
+            batch: None,
+            done: Vec::new(),
+            before: None,
+        }
     }
 
     /// Reads a journal.

@@ -35,6 +35,16 @@ pub enum RollDecision {
     End(RollOutcome),
 }
 
+/// What a run does to its nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RollGoal {
+    Restart,
+    /// The first half of a restart, with the same checks. The nodes stay down.
+    Stop,
+    /// The second half of a restart. Nothing goes down, so no safety rule applies.
+    Start,
+}
+
 /// The current step of the roll's state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RollStep {
@@ -45,12 +55,17 @@ enum RollStep {
     Drain,
     /// Waiting until clients have left the draining nodes.
     AwaitDrain,
+    /// Restarting, stopping or starting the batch, as the goal demands.
     Restart,
+    /// Waiting until the stopped nodes no longer respond.
+    AwaitStop,
     /// An action's last attempt failed; determining its effect.
     HandleFailure,
     /// Waiting for the batch to pass a gate.
     Gate(RollGate),
     Undrain,
+    /// Asking the hosts for the result of their patch.
+    ConfirmPatch,
     Probe,
     Soak,
     /// Undraining nodes before stopping.
@@ -80,6 +95,7 @@ pub struct RollRunSummary {
 pub struct RollMachine {
     journal: RollJournal,
     limits: RollLimits,
+    goal: RollGoal,
     step: RollStep,
     /// When the step began.
     step_started: Duration,
@@ -115,6 +131,7 @@ impl RollMachine {
         Self {
             journal,
             limits,
+            goal: RollGoal::Restart,
             // A resumed batch starts at `Drain` whatever its stage, because that step skips restarted nodes.
             step: if resumed { RollStep::Drain } else { RollStep::Choose },
             step_started: Duration::ZERO,
@@ -137,6 +154,15 @@ impl RollMachine {
     #[must_use]
     pub fn abandoning(journal: RollJournal, limits: RollLimits) -> Self {
         Self { step: RollStep::Undo, outcome: RollOutcome::Abandoned, events: Vec::new(), ..Self::new(journal, limits) }
+    }
+
+    /// Sets the goal of a new run. Only a restart can be resumed, because the journal does not record the goal.
+    pub(crate) fn with_goal(self, goal: RollGoal) -> Self {
+        Self { goal, ..self }
+    }
+
+    pub(crate) const fn goal(&self) -> RollGoal {
+        self.goal
     }
 
     /// Returns the journal, which must be saved before each action.
@@ -222,6 +248,7 @@ impl RollMachine {
             RollStep::Undo if was_last_attempt => self.step = RollStep::Finished,
             RollStep::Undo => {}
             RollStep::Probe => self.probe_failed(now, error),
+            RollStep::ConfirmPatch => self.patch_failed(error),
             _ => self.retry_or_fail(now, error),
         }
     }
@@ -239,6 +266,8 @@ impl RollMachine {
         if self.attempts >= self.limits.attempts {
             self.outcome = RollOutcome::Failed { what: error.reason.clone() };
             self.enter(RollStep::HandleFailure, now);
+        } else if self.step == RollStep::Restart && self.goal == RollGoal::Start {
+            self.enter(RollStep::Drain, now);
         } else if self.step == RollStep::Restart {
             // The restart may have happened despite the error, so repeat the checks that precede it.
             self.enter(RollStep::AwaitDrain, now);
@@ -250,6 +279,7 @@ impl RollMachine {
         self.attempts = 0;
         match self.step {
             RollStep::Drain => self.enter(RollStep::AwaitDrain, now),
+            RollStep::Restart if self.goal == RollGoal::Stop => self.enter(RollStep::AwaitStop, now),
             RollStep::Restart => {
                 // A restarted node may have forgotten the lease, so it must be renewed before the next disruption.
                 self.lease.mark_stale();
@@ -257,6 +287,7 @@ impl RollMachine {
                 self.enter(RollStep::Gate(RollGate::Restart), now);
             }
             RollStep::Undrain => self.enter(RollStep::Gate(RollGate::Service), now),
+            RollStep::ConfirmPatch => self.enter(RollStep::Probe, now),
             RollStep::Probe => {
                 self.record_gate_passed(RollGate::Probe, now, "write-read in each zone".to_owned());
                 self.enter(RollStep::Soak, now);
@@ -274,13 +305,17 @@ impl RollMachine {
             RollStep::Drain => self.drain(now, observation),
             RollStep::AwaitDrain => self.await_drain(now, observation),
             RollStep::Restart => self.restart(now, observation),
+            RollStep::AwaitStop => self.await_stop(now, observation),
             RollStep::HandleFailure => {
                 self.handle_failure(now, observation);
                 None
             }
             RollStep::Gate(gate) => self.await_gate(gate, now, observation),
-            RollStep::Undrain | RollStep::Probe if self.is_renewal_due(now) => Some(RollDecision::Lease),
+            RollStep::Undrain | RollStep::ConfirmPatch | RollStep::Probe if self.is_renewal_due(now) => {
+                Some(RollDecision::Lease)
+            }
             RollStep::Undrain => Some(self.undrain()),
+            RollStep::ConfirmPatch => Some(self.act_on_batch(|node| RollAction::ConfirmPatch { node })),
             RollStep::Probe => {
                 Some(RollDecision::Act(vec![RollAction::Probe { through: self.one_of_each_zone(observation) }]))
             }
@@ -288,6 +323,12 @@ impl RollMachine {
             RollStep::Undo => Some(self.undo(now)),
             RollStep::Finished => Some(RollDecision::End(self.outcome.clone())),
         }
+    }
+
+    /// Returns the same action for each node of the batch.
+    fn act_on_batch(&self, action: impl Fn(String) -> RollAction) -> RollDecision {
+        let nodes = self.journal.batch.iter().flat_map(|batch| &batch.nodes);
+        RollDecision::Act(nodes.map(|batch_node| action(batch_node.node.to_string())).collect())
     }
 
     fn enter(&mut self, step: RollStep, now: Duration) {

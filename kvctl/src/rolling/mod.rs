@@ -1,7 +1,8 @@
 //! The logic of a rolling restart (a "roll"), which restarts nodes in turn without affecting clients.
 //!
 //! It is pure: every decision follows from observations and elapsed time. `observation` is the
-//! input, `driver` the provider's interface, and `change` what is rolled out. `safety` and `impact` decide which nodes
+//! input, `driver` the provider's interface, and `change` what is rolled out. `settings` compares the nodes' settings
+//! with new ones. `safety` and `impact` decide which nodes
 //! may go down, and `order` in which order. `gate` and `latency` check a restarted node. `machine` combines them, and
 //! `journal` persists its progress.
 //!
@@ -21,5 +22,7 @@ pub mod observation;
 pub mod order;
 pub mod reason;
 pub mod safety;
+#[doc(hidden)]
+pub mod settings;
 #[cfg(test)]
 mod simulation;

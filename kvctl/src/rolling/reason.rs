@@ -77,6 +77,9 @@ pub enum UnsafeReason {
         nodes: Vec<NodeName>,
         copies: usize,
     },
+    /// The change would fail. Only a dry run reports this.
+    #[error("{why}")]
+    Rejected { why: String },
 }
 
 impl UnsafeReason {
@@ -130,6 +133,7 @@ impl UnsafeReason {
             }
             Self::Quorum { .. } => "restart fewer nodes at once: --max-unavailable 1".to_owned(),
             Self::Copies { .. } => "accept that these keys are unavailable meanwhile: --accept-outage".to_owned(),
+            Self::Rejected { .. } => "correct that, and repeat the command".to_owned(),
         }
     }
 }

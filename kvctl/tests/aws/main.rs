@@ -24,6 +24,10 @@ mod foreign;
 mod harness;
 mod instances;
 mod inventory;
+#[path = "../it/cluster/load.rs"]
+#[expect(dead_code, reason = "the emulator's speed says nothing about latency")]
+mod load;
+mod maintenance;
 mod network;
 mod operator;
 #[path = "../it/printed_commands.rs"]

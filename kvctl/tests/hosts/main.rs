@@ -19,6 +19,7 @@ mod host;
 mod lab;
 #[path = "../it/cluster/load.rs"]
 mod load;
+mod maintenance;
 #[path = "../machine/needs.rs"]
 mod needs;
 mod occupied;
@@ -157,6 +158,19 @@ fn hosts_are_added_and_replaced_under_load() {
     let mut cluster = HostsCluster::boot();
     cluster.grow();
     changing::hosts_are_added_replaced_and_removed(&cluster);
+}
+
+#[test]
+#[ignore = "deep: machines"]
+fn hosts_get_settings_patches_and_reboots_under_load() {
+    if can_run() {
+        let machines = cluster::NODES.map(|[name, _, address]| [name, address]);
+        maintenance::run_all(&mut HostsCluster::boot_with(
+            &needs::base_rootfs(),
+            &cluster::ansible_bin_dir(),
+            &machines,
+        ));
+    }
 }
 
 #[test]

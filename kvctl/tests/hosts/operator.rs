@@ -82,10 +82,15 @@ impl<'a> HostsOperator<'a> {
 
     /// Starts clients inside the machines' network, with kvctl's credentials.
     pub(crate) fn start_load(&self, clients: usize) -> BackgroundLoad {
+        self.start_load_on(&nodes().collect::<Vec<_>>(), clients)
+    }
+
+    /// Like [`Self::start_load`], for a cluster of these nodes.
+    pub(crate) fn start_load_on(&self, nodes: &[[&str; 3]], clients: usize) -> BackgroundLoad {
         let state = self.cluster.file("s/.hosts/prod");
         let ca_pem = std::fs::read(state.join("certs/ca.pem")).expect("a certificate");
         let token = std::fs::read_to_string(state.join("admin.token")).expect("a token");
-        let endpoints: Vec<String> = nodes().map(|[_, _, address]| format!("https://{address}:8080")).collect();
+        let endpoints: Vec<String> = nodes.iter().map(|[_, _, address]| format!("https://{address}:8080")).collect();
         let targets = LoadTarget::all(&endpoints, &ca_pem, token.trim()).expect("credentials that work");
         let network = std::fs::File::open(format!("/run/netns/{}", self.cluster.lab.name)).expect("the network");
         BackgroundLoad::start(targets, clients, move || setns(network, CloneFlags::CLONE_NEWNET).expect("root may"))

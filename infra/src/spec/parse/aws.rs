@@ -13,7 +13,7 @@ use crate::network::{
     WaiverSpec,
 };
 
-pub(super) const KEYS: [&str; 45] = [
+pub(super) const KEYS: [&str; 46] = [
     "provider",
     "project",
     "environment",
@@ -59,6 +59,7 @@ pub(super) const KEYS: [&str; 45] = [
     "permissions_boundary",
     "instance_profile",
     "flow_log_role",
+    "node_settings",
 ];
 const ZONE_KEYS: [&str; 7] =
     ["name", "nodes", "private_cidr", "public_cidr", "private_subnet", "public_subnet", "addresses"];

@@ -7,7 +7,7 @@ use crate::hosts::{
     FirewallRule, FirewallScope, HostOverrides, HostSpec, HostZoneSpec, HostsOptions, HostsSpec, SshSpec,
 };
 
-pub(super) const KEYS: [&str; 19] = [
+pub(super) const KEYS: [&str; 20] = [
     "cluster",
     "provider",
     "zones",
@@ -27,6 +27,7 @@ pub(super) const KEYS: [&str; 19] = [
     "firewall_scope",
     "firewall_more_rules",
     "node_exporter",
+    "node_settings",
 ];
 const ZONE_KEYS: [&str; 2] = ["name", "hosts"];
 const HOST_KEYS: [&str; 9] =

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::topology::{LocalSpec, LocalZoneSpec};
 
-pub(super) const KEYS: [&str; 11] = [
+pub(super) const KEYS: [&str; 12] = [
     "cluster",
     "provider",
     "zones",
@@ -20,6 +20,7 @@ pub(super) const KEYS: [&str; 11] = [
     "accept_zone_outage",
     "certificate_days",
     "api_certificate",
+    "node_settings",
 ];
 const ZONE_KEYS: [&str; 2] = ["name", "nodes"];
 

@@ -6,7 +6,10 @@
 mod aws;
 mod hosts;
 mod local;
+mod node_settings;
 mod policy;
+
+use std::collections::BTreeMap;
 
 pub use self::policy::{parse_policy, policy_warnings};
 
@@ -26,6 +29,30 @@ const PORT_KEYS: [&str; 3] = ["api", "peer", "gossip"];
 /// All problems at once, each with its line.
 pub fn parse(text: &str) -> Result<Specification, SpecError> {
     let mut reader = open_reader(text)?;
+    node_settings::read(&mut reader);
+    read_specification(reader)
+}
+
+/// Like [`parse`], and also returns `node_settings` if the file has that key. `check` describes what is wrong with a
+/// setting's name or value.
+///
+/// # Errors
+/// All problems at once, each with its line.
+pub fn parse_with_node_settings(
+    text: &str,
+    check: impl Fn(&str, &str) -> Option<String>,
+) -> Result<(Specification, Option<BTreeMap<String, String>>), SpecError> {
+    let mut reader = open_reader(text)?;
+    let settings = node_settings::read(&mut reader);
+    for (name, value) in settings.iter().flatten() {
+        if let Some(problem) = check(name, value) {
+            reader.add_problem(&format!("{}.{name}", node_settings::KEY), problem, "");
+        }
+    }
+    Ok((read_specification(reader)?, settings))
+}
+
+fn read_specification(mut reader: YamlReader) -> Result<Specification, SpecError> {
     if reader.peek("provider") == Some("aws") {
         let (draft, existing) = aws::read_spec(&mut reader);
         let network = reader.finish(Network::parse_with(draft, existing))?;

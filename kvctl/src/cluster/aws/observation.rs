@@ -11,12 +11,14 @@ use super::account::failure::{self, CommandStage};
 use super::account::volumes;
 use super::change::NodeChange;
 use super::nodes::boot::FailedBoots;
+use super::nodes::roll_driver::preview_settings;
 use super::resources::observe::{self, ObservedPlan};
 use super::resources::{preflight, review};
 use super::state::StatePlan;
 use crate::cluster::options::UpOptions;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
+use crate::rolling::settings::SettingsPlan;
 use crate::session::Session;
 
 /// The differences between a cluster and its specification, found before the first change.
@@ -28,6 +30,8 @@ pub(crate) struct PendingChange<'a> {
     pub(crate) preflight: Option<PreflightReport>,
     /// `plan` leaves this empty, because reading a boot log needs more than read access.
     pub(crate) failed_boots: FailedBoots,
+    /// `up` leaves this empty, because it compares the settings after its other work.
+    pub(crate) settings: SettingsPlan,
 }
 
 impl<'a> PendingChange<'a> {
@@ -50,7 +54,11 @@ impl<'a> PendingChange<'a> {
         }
 
         let state = StatePlan::detect(session, target, connected, observed)?;
-        Ok(Self { resources, nodes, state, preflight: None, failed_boots: FailedBoots::default() })
+        let mut settings = SettingsPlan::default();
+        if options.dry_run {
+            settings = Box::pin(preview_settings(session, target, observed)).await?;
+        }
+        Ok(Self { resources, nodes, state, preflight: None, failed_boots: FailedBoots::default(), settings })
     }
 
     pub(crate) async fn run_preflight(&mut self, target: &AwsTarget, connected: &AwsConnection, options: &UpOptions) {
@@ -65,7 +73,7 @@ impl<'a> PendingChange<'a> {
 
     /// Whether nothing is to do besides the engine's plan.
     pub(crate) fn is_settled(&self) -> bool {
-        !self.nodes.is_pending() && self.state.is_empty() && self.failed_boots.is_empty()
+        !self.nodes.is_pending() && self.state.is_empty() && self.failed_boots.is_empty() && self.settings.is_empty()
     }
 
     /// Whether AWS already holds copies of the cluster's secrets.

@@ -1,6 +1,6 @@
 //! `kvctl rolling-restart` in AWS: locks the cluster and runs the common roll with the driver for instances.
 //!
-//! It refuses to start while `cluster up` has an unfinished replacement of instances.
+//! `cluster up` rolls out `node_settings` with it. It refuses to start while `cluster up` has an unfinished replacement of instances.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +11,17 @@ use super::account::connection::{AwsTarget, resolve};
 use super::nodes::replace;
 use super::nodes::roll_driver::find_instances;
 use super::state::{self, AwsCommand, SecretUse, Transaction, in_transaction};
+use crate::cluster::aws_target::saved_spec_file;
+use crate::cluster::lifecycle::node_settings::SettingsRollout;
+use crate::cluster::options::UpOptions;
 use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::artifacts;
+use crate::rolling::change::RollChange;
+use crate::rolling::driver::RollDriver;
 use crate::rolling::journal::RollJournal;
-use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
+use crate::runner::rolling::{Roll, RollOptions, RollPurpose, effective_change, journal_file};
 use crate::session::Session;
 
 pub(crate) async fn run(
@@ -30,13 +35,43 @@ pub(crate) async fn run(
     let may_issue_certificates = options.change.certificates || options.resume;
     let uses_secrets = !options.dry_run && (may_issue_certificates || is_spec_stored_with_secrets);
     let secrets = if uses_secrets { SecretUse::Required } else { SecretUse::None };
-    let target = Box::pin(state::resolve_current(session, request, secrets)).await?;
+    let mut target = Box::pin(state::resolve_current(session, request, secrets)).await?;
+    // A file has served to find the state, which now describes the nodes that exist.
+    if request.file.is_some() && saved_spec_file(&target.dir).exists() {
+        target = resolve(session, &ClusterRequest::recorded(&target.state_entry.label))?;
+    }
 
     if options.dry_run {
         return Box::pin(roll(session, &target, None, options)).await;
     }
-    let locked_roll = async |command: AwsCommand<'_>| roll(session, &target, Some(command.transaction), options).await;
+    let locked_roll = async |command: AwsCommand<'_>| {
+        // Exclude other commands that change this cluster's instances.
+        let _lock = target.dir.lock()?;
+        roll(session, &target, Some(command.transaction), options).await
+    };
     Box::pin(in_transaction(session, &target, secrets, locked_roll)).await
+}
+
+/// Rolls out the file's `node_settings` for `up`, which holds the directory's lock. Returns whether any node restarted.
+pub(super) async fn roll_out_settings(command: AwsCommand<'_>, up: &UpOptions) -> Result<bool, CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    let Some(declared) = &target.declared_settings else { return Ok(false) };
+    if up.plan.is_some() {
+        session.ui.note("note: a saved plan restarts no node for node_settings; to apply them, run up with -f alone");
+        return Ok(false);
+    }
+
+    let observe = async || Ok(find_instances(session, target, &RollChange::default()).await?.settings().await);
+    let rollout = SettingsRollout { session, dir: &target.dir, declared, accept_outage: up.accept_outage };
+    let has_rolled =
+        rollout.run(observe, async |options| Box::pin(roll(session, target, Some(transaction), options)).await).await?;
+
+    let recorded = binaries::recorded_settings(target)?;
+    if !recorded.is_declared || recorded.values != *declared {
+        transaction.lock().await?;
+        binaries::record_declared_settings(target, declared)?;
+    }
+    Ok(has_rolled)
 }
 
 /// Returns the nodes that have the change once the roll has finished.
@@ -59,8 +94,6 @@ async fn roll(
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
     let dir = target.dir.clone();
-    // Exclude other commands that change this cluster's instances.
-    let _lock = if options.dry_run { None } else { Some(dir.lock()?) };
     let unfinished = journal_file::load(&dir)?;
     let restarts_nodes = !options.abandon && !options.dry_run;
     if restarts_nodes && unfinished.as_ref().is_some_and(replace::is_replacement) {
@@ -80,7 +113,8 @@ async fn roll(
         None => {}
     }
     let mut result = Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change.clone()).await;
-    if restarts_nodes && matches!(result, Ok(Exit::Ok)) {
+    // `up` rolls only the nodes that differ, and records the settings itself.
+    if restarts_nodes && options.purpose == RollPurpose::RollingRestart && matches!(result, Ok(Exit::Ok)) {
         result = binaries::record_roll(session, target, &change, &rolled).map(|()| Exit::Ok);
     }
 

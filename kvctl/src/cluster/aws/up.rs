@@ -18,6 +18,7 @@ use super::nodes::boot::BootMonitor;
 use super::nodes::{credentials, jobs};
 use super::observation::PendingChange;
 use super::resources::remains;
+use super::rolling_restart::roll_out_settings;
 use super::safeguards::report::SafeguardReport;
 use super::safeguards::{alerts, lost_data};
 use super::state::AwsCommand;
@@ -65,7 +66,7 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
         let finish_unchanged = async {
             pending.nodes.end()?;
             volumes::record(target, &pending.resources.plan)?;
-            let summary = Box::pin(finish(command, engine, &boots, began, CommandStage::Untouched)).await?;
+            let summary = Box::pin(finish(command, engine, options, &boots, began, CommandStage::Untouched)).await?;
             engine.report(&summary, None, &pending.resources.plan)
         };
         return warn_of_cost_on_failure(command, connected, finish_unchanged.await).await;
@@ -78,7 +79,7 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
         let remaining = apply_change(command, engine, &pending, &plan, &boots).await?;
         volumes::record(target, &remaining)?;
 
-        let summary = Box::pin(finish(command, engine, &boots, began, DURING_UP)).await?;
+        let summary = Box::pin(finish(command, engine, options, &boots, began, DURING_UP)).await?;
         Box::pin(engine.apply_postponed(&remaining)).await?;
         engine.report(&summary, Some(&plan), &remaining)
     };
@@ -169,10 +170,11 @@ async fn observe_and_check<'a>(
     Ok(pending)
 }
 
-/// Records the cluster, waits for its nodes, and gives them their credentials and jobs.
+/// Records the cluster, waits for its nodes, and gives them their credentials, jobs and settings.
 async fn finish<'a>(
     command: AwsCommand<'a>,
     engine: &'a impl Engine,
+    options: &UpOptions,
     boots: &BootMonitor<'_>,
     began: Instant,
     stage: CommandStage,
@@ -194,12 +196,13 @@ async fn finish<'a>(
     credentials::resume_pending(command, connected).await?;
     Box::pin(jobs::install(command, connected)).await?;
     Box::pin(alerts::upgrade_nodes_role(session, &target.network, connected)).await;
+    let settings_changed = Box::pin(roll_out_settings(command, options)).await?;
 
     Ok(UpSummary {
         cluster: target.name.as_str(),
         account: &connected.caller.account,
         region: target.network.region(),
-        changed: stage != CommandStage::Untouched,
+        changed: stage != CommandStage::Untouched || settings_changed,
         seconds: clock::monotonic_now().duration_since(began).as_secs_f64(),
         endpoint,
         safeguards: Box::pin(SafeguardReport::collect(&target.network, connected)).await,

@@ -18,10 +18,12 @@ use super::request::ClusterRequest;
 use crate::context::{AwsLocation, Contexts};
 use crate::error::CommandError;
 use crate::provider::hosts::inventory::{AnsibleInventory, InventoryCluster};
+use crate::provider::node_settings;
+use crate::rolling::settings::NodeSettings;
 use crate::session::Session;
 use crate::state::{ClusterDir, read_bounded};
 
-/// The file in a cluster's directory with the settings that `rolling-restart --config` has added.
+/// The file in a cluster's directory with the settings that new instances get.
 pub(super) const NODE_SETTINGS_FILE: &str = "node-settings.toml";
 /// Size limit of a settings file in bytes, because it is sent inside an SSM command.
 pub(super) const MAX_SETTINGS_BYTES: u64 = 16 * 1024;
@@ -48,6 +50,9 @@ pub(crate) struct AwsTarget {
     pub(crate) pinned: Option<AwsLocation>,
     /// The cluster's entry among this machine's AWS state directories.
     pub(crate) state_entry: AwsClusterDir,
+    /// The `node_settings` of the given file. `network` has the recorded ones, until a roll has tried these.
+    #[cfg_attr(not(feature = "aws"), expect(dead_code, reason = "only commands that call AWS apply them"))]
+    pub(crate) declared_settings: Option<NodeSettings>,
 }
 
 /// Combines a request with the cluster's saved state.
@@ -75,12 +80,21 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Aws
     let mut existing = network.existing().clone();
     if let Ok(saved) = read_network(&saved_spec_file(&state_entry.dir)) {
         inherit_saved_settings(&mut draft, &mut existing, &saved, &state_entry.dir)?;
+    } else if let Some(declared) = request.node_settings() {
+        draft.node_settings = node_settings::lines(declared).join("\n");
     }
 
     let network = Network::parse_with(draft, existing).map_err(|problems| invalid_spec_error(&problems))?;
     let name: ClusterName = network.cluster().parse().expect("invariant: a network's cluster is a cluster name");
     session.ui.caller.set_cluster(&state_entry.label);
-    Ok(AwsTarget { dir: state_entry.dir.clone(), pinned: state_entry.pinned.clone(), name, network, state_entry })
+    Ok(AwsTarget {
+        dir: state_entry.dir.clone(),
+        pinned: state_entry.pinned.clone(),
+        declared_settings: request.node_settings().cloned(),
+        name,
+        network,
+        state_entry,
+    })
 }
 
 /// Carries over the addresses and the deletion protection from `saved`, and the node settings from `dir`.
@@ -125,7 +139,8 @@ impl AwsTarget {
         let state_entry =
             AwsClusterDirs::load(session, &Contexts::load(&session.settings.state_dir)?)?.for_network(network, None)?;
         let name = network.cluster().parse().expect("invariant: a network's cluster is a cluster name");
-        Ok(Self { dir: state_entry.dir.clone(), pinned: None, name, network: network.clone(), state_entry })
+        let dir = state_entry.dir.clone();
+        Ok(Self { dir, pinned: None, declared_settings: None, name, network: network.clone(), state_entry })
     }
 
     /// The cluster as an Ansible inventory, with the private addresses of its nodes.

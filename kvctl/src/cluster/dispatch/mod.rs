@@ -25,8 +25,8 @@ pub(crate) use handle::{ClusterHandle, ClusterNode, CredentialChange, SyncedClus
 pub(crate) use inspect::find_lock_holder;
 pub(crate) use lifecycle::{adopt, down, plan, restore_session, share, specification, status, terraform, up};
 pub(crate) use operations::{
-    drill, local_node_processes, logs, open_prometheus, open_ssh_tunnels, open_tunnels, rolling_restart, shell,
-    unprotect, verify, with_ring_lock, with_ring_lock_if_free,
+    drill, local_node_processes, logs, open_prometheus, open_ssh_tunnels, open_tunnels, recorded_settings,
+    rolling_restart, shell, unprotect, verify, with_ring_lock, with_ring_lock_if_free,
 };
 pub(crate) use selection::select_target;
 pub(crate) use target::Target;

@@ -6,6 +6,7 @@ use super::handle::ClusterHandle;
 use super::inspect::require_admin_token;
 use super::target::{Target, TargetSource};
 use crate::cluster::layout::Provider;
+use crate::cluster::lifecycle::node_settings::RecordedSettings;
 use crate::cluster::logs::{LogOptions, LogSink};
 use crate::cluster::options::ApiAccess;
 use crate::cluster::request::ClusterRequest;
@@ -78,10 +79,42 @@ pub(crate) async fn rolling_restart(
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
     require_admin_token(session, target)?;
+    let provider = target.provider()?;
+    if options.patch.is_some() && provider != Provider::Hosts {
+        let hint = match provider {
+            Provider::Aws => {
+                "a new instance would lose the patch; to get the newest image: kvctl cluster up --refresh-image"
+            }
+            _ => "the nodes of this cluster run on this machine",
+        };
+        return Err(CommandError::usage("--reboot and --exec are for clusters on hosts").hint(hint));
+    }
+
+    // A file only selects the cluster: the hosts' driver would save its edits. In AWS it may be needed to find the state.
+    let recorded = &target.request.without_changes();
+    let exit = match provider {
+        Provider::Local => local::rolling_restart(session, recorded, options).await?,
+        Provider::Hosts => hosts::rolling_restart(session, recorded, options).await?,
+        Provider::Aws => aws::rolling_restart(session, &target.request, options).await?,
+    };
+
+    let replaces_settings = exit == Exit::Ok && options.change.config.is_some();
+    if replaces_settings && recorded_settings(session, target).is_ok_and(|recorded| recorded.is_declared) {
+        session.ui.warn("warning: --config replaces the node_settings of cluster.yaml, and up -f will restore them");
+    }
+    Ok(exit)
+}
+
+/// Returns the settings that a cluster's new nodes get, from this machine's copy of its state.
+pub(crate) fn recorded_settings(session: &Session, target: &Target) -> Result<RecordedSettings, CommandError> {
+    let recorded = &target.request.without_changes();
     match target.provider()? {
-        Provider::Local => local::rolling_restart(session, &target.request, options).await,
-        Provider::Hosts => hosts::rolling_restart(session, &target.request, options).await,
-        Provider::Aws => aws::rolling_restart(session, &target.request, options).await,
+        Provider::Local => local::recorded_settings(session, recorded),
+        Provider::Hosts => {
+            let target = hosts::resolve(session, recorded)?;
+            Ok(RecordedSettings::in_dir(&target.dir, target.state.settings))
+        }
+        Provider::Aws => aws::recorded_settings(&aws::resolve(session, &target.request)?),
     }
 }
 

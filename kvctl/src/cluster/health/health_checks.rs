@@ -47,6 +47,7 @@ fn grade_assessment(assessment: &ClusterAssessment) -> Vec<DoctorCheck> {
         super::last_backup::check(health),
     ];
     checks.extend(check_credentials(assessment));
+    checks.extend(super::single_copy::check(health));
     checks
 }
 

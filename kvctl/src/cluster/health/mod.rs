@@ -6,7 +6,8 @@
 //! `status` builds the status report, with `verdict`, `store_summary`, `last_backup` and the ring that `render` draws.
 //! `check` is one result of `doctor`; `health_checks`, `machine_checks` and `token_expiry` produce them. `certificates`
 //! reports when certificates expire, and `remote` covers a cluster known only by its endpoints. `top`, `traffic` and
-//! `dashboard` are the live views. `relay` reaches the nodes behind an endpoint.
+//! `dashboard` are the live views. `relay` reaches the nodes behind an endpoint. `single_copy` warns of a ring without
+//! redundancy.
 
 pub(crate) mod certificates;
 pub(crate) mod check;
@@ -20,6 +21,7 @@ pub(crate) mod remote;
 pub(crate) mod render;
 #[cfg(test)]
 pub(crate) mod samples;
+pub(crate) mod single_copy;
 pub(crate) mod status;
 pub(crate) mod store_summary;
 pub(super) mod token_expiry;

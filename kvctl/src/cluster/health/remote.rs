@@ -39,6 +39,7 @@ pub(crate) async fn status(session: &Session, context: &ClusterContext) -> Resul
     } else {
         assessment.draw(session)?;
     }
+    assessment.print_warnings(session);
     Ok(status::verdict_exit_code(&assessment))
 }
 

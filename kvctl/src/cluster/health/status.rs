@@ -17,11 +17,12 @@ use serde::Serialize;
 use super::last_backup::LastBackup;
 use super::store_summary::StoreSummary;
 use super::verdict::{self, HealthEvaluation, StatusVerdict};
-use super::{EndpointView, HealthSurvey, certificates, render};
+use super::{EndpointView, HealthSurvey, certificates, render, single_copy};
 use crate::cluster::health;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::observe::{NodeClients, configured_endpoint};
+use crate::runner::rolling::journal_file::{self, UnfinishedRoll};
 use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::state::certificate_plan::CertificatePlan;
@@ -47,6 +48,8 @@ struct StatusReport<'a, H> {
     /// The ring change in progress; absent on a stable ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     change: Option<&'a RingChangeDocument>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unfinished_roll: Option<&'a UnfinishedRoll>,
     nodes: &'a [NodeStatusRow],
     /// The status of each host, if the cluster uses the hosts provider.
     #[serde(skip_serializing_if = "<[H]>::is_empty")]
@@ -118,6 +121,7 @@ pub(crate) struct ClusterAssessment {
     is_managed: bool,
     /// The advice if no node responds because certificates have expired.
     pub(crate) expiry_advice: Option<String>,
+    unfinished_roll: Option<UnfinishedRoll>,
 }
 
 impl ClusterAssessment {
@@ -190,6 +194,7 @@ impl ClusterAssessment {
             change,
             is_managed: false,
             expiry_advice: None,
+            unfinished_roll: None,
         }
     }
 
@@ -213,6 +218,18 @@ impl ClusterAssessment {
             self.expiry_advice = Some("renew the certificates: kvctl certs renew".to_owned());
         }
         self
+    }
+
+    pub(crate) fn with_unfinished_roll(self, dir: &ClusterDir) -> Self {
+        Self { unfinished_roll: journal_file::find_unfinished(dir), ..self }
+    }
+
+    /// Warns of risks that do not affect the verdict.
+    pub(crate) fn print_warnings(&self, session: &Session) {
+        let single_copy = self.health().and_then(|health| single_copy::warning(health.replicas, health.nodes.len()));
+        for warning in single_copy.into_iter().chain(self.unfinished_roll.as_ref().map(UnfinishedRoll::warning)) {
+            session.ui.warn(warning);
+        }
     }
 
     pub(crate) fn health(&self) -> Option<&HealthDocument> {
@@ -247,6 +264,7 @@ impl ClusterAssessment {
             partitions: self.health().map(partition_availability).unwrap_or_default(),
             details: self.details(),
             change: self.change.as_ref(),
+            unfinished_roll: self.unfinished_roll.as_ref(),
             nodes: &self.rows,
             hosts,
         })

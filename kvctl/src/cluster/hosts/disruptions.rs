@@ -12,10 +12,11 @@ use super::target::{HostsTarget, resolve};
 use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::hosts::roll::{Error, HostsRollDriver, MAX_CONFIG_BYTES};
+use crate::provider::hosts::roll::{Error, HostsRollDriver};
 use crate::provider::hosts::settings;
 use crate::provider::hosts::ssh::Ssh;
 use crate::provider::local::artifacts;
+use crate::provider::node_settings::{self, MAX_CONFIG_BYTES};
 use crate::rolling::change::RollChange;
 use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
 use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
@@ -41,6 +42,13 @@ pub(crate) async fn rolling_restart(
     if let Some(config) = &change.config {
         warn_of_ignored_settings(session, config);
     }
+    // The driver would report this too, but with another exit code and the path of the file's copy.
+    if let Some(config) = &options.change.config
+        && let Err(why) = node_settings::read(config)
+    {
+        let exit = if options.dry_run { Exit::Refused } else { Exit::Usage };
+        return Err(CommandError::new(exit, why).hint("nothing was changed"));
+    }
 
     if is_new_roll && !options.dry_run {
         remove_files_of_earlier_rolls(&dir, &change);
@@ -48,8 +56,9 @@ pub(crate) async fn rolling_restart(
 
     access::open_tunnels(session, &target).await?;
     // A dry run uploads nothing.
-    let uploaded = if options.dry_run { RollChange::default() } else { change.clone() };
-    let driver = build_driver(session, target, &uploaded)?;
+    let uploaded = RollChange { program: change.program.clone().filter(|_| !options.dry_run), ..change.clone() };
+    let patch = options.effective_patch(unfinished.as_ref());
+    let driver = build_driver(session, target, &uploaded)?.with_patch(patch, options.timeout);
     Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await
 }
 

@@ -51,7 +51,7 @@ pub(super) async fn plan(
 ) -> Result<Exit, CommandError> {
     let target = resolve(session, request)?;
     let given_binary = None;
-    plan::run(session, &target, given_binary, plan.tools.ansible.as_deref()).await
+    plan::run(session, &target, request.node_settings(), given_binary, plan.tools.ansible.as_deref()).await
 }
 
 /// Runs `cluster up` for a cluster on existing hosts.
@@ -59,9 +59,10 @@ pub(super) async fn up(session: &Session, request: &ClusterRequest, up: &UpOptio
     let ansible = up.tools.ansible.as_deref();
     let binary = up.kvnode.as_deref();
     if up.dry_run {
-        return plan::run(session, &resolve(session, request)?, binary, ansible).await;
+        return plan::run(session, &resolve(session, request)?, request.node_settings(), binary, ansible).await;
     }
-    up::run(session, &up::HostsUpOptions { request, binary, ansible, timeout: up.timeout }).await
+    let options = up::HostsUpOptions { request, binary, ansible, timeout: up.timeout, accept_outage: up.accept_outage };
+    up::run(session, &options).await
 }
 
 /// Runs `cluster down` for a cluster on existing hosts.

@@ -25,7 +25,9 @@ use crate::exit_code::Exit;
 use crate::provider::hosts::ansible::{AnsibleWorkspace, Playbook};
 use crate::provider::hosts::facts::HostFacts;
 use crate::provider::hosts::inspection::HostInspection;
-use crate::provider::hosts::inventory;
+use crate::provider::hosts::ssh::Ssh;
+use crate::provider::hosts::{inventory, service};
+use crate::rolling::settings::{NodeSettings, SettingsPlan};
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::ui::Tone;
@@ -43,6 +45,8 @@ struct HostsPlanReport<'a> {
     /// The ring change, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     ring: Option<&'a ResizePlan>,
+    #[serde(skip_serializing_if = "SettingsPlan::is_empty")]
+    node_settings: &'a SettingsPlan,
 }
 
 /// The planned action for one host.
@@ -71,6 +75,7 @@ impl HostPlanRow {
 pub(super) async fn run(
     session: &Session,
     target: &HostsTarget,
+    declared: Option<&NodeSettings>,
     binary: Option<&Path>,
     ansible: Option<&Path>,
 ) -> Result<Exit, CommandError> {
@@ -105,9 +110,31 @@ pub(super) async fn run(
         warn_of_prometheus_firewall(session, &target.desired);
     }
 
-    let exit = show(session, target, rows, &change.preview_resize(target.state.formed).await)?;
+    let settings = preview_settings(&ssh, target, declared, &managed).await;
+    let exit = show(session, target, rows, &change.preview_resize(target.state.formed).await, &settings)?;
     warn_of_absent_hosts(session, &change.absent);
     Ok(change.absent.exit().unwrap_or(exit))
+}
+
+/// Previews the change of the nodes' settings. A new host first starts with the recorded ones.
+async fn preview_settings(
+    ssh: &Ssh,
+    target: &HostsTarget,
+    declared: Option<&NodeSettings>,
+    managed: &[(&Host, HostFacts)],
+) -> SettingsPlan {
+    let Some(declared) = declared else { return SettingsPlan::default() };
+    if !target.state.formed {
+        return SettingsPlan::initial(declared);
+    }
+
+    let recorded = &target.state.settings;
+    let nodes = managed.iter().filter(|(_, facts)| is_set_up(facts)).map(|(host, _)| *host);
+    let mut observed = service::observe_settings(ssh, nodes).await;
+    for (host, _) in managed {
+        observed.entry(host.node.name.clone()).or_insert_with(|| Ok(recorded.clone().into()));
+    }
+    SettingsPlan::between(&observed, declared, None)
 }
 
 /// Returns the rows of the `managed` hosts, which are reachable and stay or join, then of the absent and leaving ones.
@@ -250,10 +277,17 @@ fn leaving_row(host: &Host, lost: &[(Host, String)]) -> HostPlanRow {
 fn show(
     session: &Session,
     target: &HostsTarget,
-    rows: Vec<HostPlanRow>,
+    mut rows: Vec<HostPlanRow>,
     ring: &ResizePlan,
+    settings: &SettingsPlan,
 ) -> Result<Exit, CommandError> {
     certificates::note_due(session, &target.dir, CertificatePlan::of_topology(target.hosts.topology()));
+    let restarts = |row: &HostPlanRow| settings.restart.iter().any(|node| node.as_str() == row.node);
+    for row in rows.iter_mut().filter(|row| row.action == "keep" && restarts(row)) {
+        row.action = "restart";
+        "it may not run with node_settings yet".clone_into(&mut row.because);
+    }
+
     let cluster = target.name().to_string();
     let forms_ring = !target.state.formed;
     let changed_hosts = rows.iter().filter(|row| row.action != "keep").count();
@@ -262,7 +296,14 @@ fn show(
 
     if session.is_machine_readable() {
         let ring = if ring.is_empty() { None } else { Some(ring) };
-        session.ui.json(&HostsPlanReport { cluster, changes, forms_ring, hosts: rows, ring })?;
+        session.ui.json(&HostsPlanReport {
+            cluster,
+            changes,
+            forms_ring,
+            hosts: rows,
+            ring,
+            node_settings: settings,
+        })?;
         return Ok(exit);
     }
 
@@ -274,6 +315,7 @@ fn show(
         .line(format!("{}  {cluster}: {changed_hosts} of {total} hosts{ring_note}", session.ui.paint(tone, label)))?;
 
     print_details(session, rows, ring)?;
+    settings.lines().iter().try_for_each(|line| session.ui.line(format!("  {line}")))?;
     Ok(exit)
 }
 

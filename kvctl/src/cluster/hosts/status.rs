@@ -52,6 +52,7 @@ pub(crate) struct HostStatusRow {
 pub(super) async fn run(session: &Session, target: &HostsTarget) -> Result<Exit, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
     let (assessment, observations) = assess(&ssh, target).await?;
+    let assessment = assessment.with_unfinished_roll(&target.dir);
     let now = kvnode_runtime::clock::wall_seconds().cast_signed();
     let rows: Vec<HostStatusRow> = observations.iter().map(|observed| host_row(observed, now)).collect();
     if session.is_machine_readable() {
@@ -66,6 +67,7 @@ pub(super) async fn run(session: &Session, target: &HostsTarget) -> Result<Exit,
             }
         }
     }
+    assessment.print_warnings(session);
     Ok(status::verdict_exit_code(&assessment))
 }
 

@@ -10,6 +10,7 @@ use infra::spec::Specification;
 use infra::topology::ClusterName;
 
 use super::logins;
+use crate::cluster::health::single_copy;
 use crate::cluster::layout::{LayoutOptions, invalid_spec_error};
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::spec_file::read_specification;
@@ -142,7 +143,8 @@ fn refuse_immutable_changes(formed: &Hosts, desired: &Hosts) -> Result<(), Comma
         if before != after {
             let message =
                 format!("cluster {cluster} was formed with {before} {what}; up cannot change that to {after}");
-            return Err(CommandError::new(Exit::Refused, message).hint("nothing was changed"));
+            let error = CommandError::new(Exit::Refused, message).hint("nothing was changed");
+            return Err(error.hint(single_copy::copy_advice("-f FILE")));
         }
     }
 

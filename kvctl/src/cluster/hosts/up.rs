@@ -1,7 +1,7 @@
 //! `cluster up` on hosts: sets the machines up as nodes and brings the cluster into service. It is idempotent.
 //!
 //! All checks run before a host is changed. The playbook configures all hosts in parallel and restarts no running node;
-//! pending restarts are reported at the end. Hosts are cleaned only after their nodes have left the ring. If a host of a
+//! only `node_settings` are rolled out. Other pending restarts are reported at the end. Hosts are cleaned only after their nodes have left the ring. If a host of a
 //! formed cluster is absent, the others are started, but the ring is not changed.
 
 use std::path::{Path, PathBuf};
@@ -18,9 +18,10 @@ use super::change::{DEFAULT_TIMEOUT, HostChange, RESUME_HINT};
 use super::progress::AnsibleDisplay;
 use super::requirements::{self, Inspections};
 use super::target::{HostsTarget, read, resolve};
-use super::{access, credentials, failure, lost_data, observation};
+use super::{access, credentials, disruptions, failure, lost_data, observation};
 use crate::advice::quote_path;
 use crate::cluster::lifecycle::deadline::UpDeadline;
+use crate::cluster::lifecycle::node_settings::SettingsRollout;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::{UpNodeReport, UpReport};
 use crate::cluster::lifecycle::{certificates, partitions, save_context};
@@ -32,7 +33,7 @@ use crate::provider::digest::sha256;
 use crate::provider::hosts::ansible::{AnsibleBinary, AnsibleWorkspace, Playbook, PlaybookResult};
 use crate::provider::hosts::facts::HostFacts;
 use crate::provider::hosts::ssh::Ssh;
-use crate::provider::hosts::{cluster_state, inventory, read_token};
+use crate::provider::hosts::{cluster_state, inventory, read_token, service};
 use crate::provider::local::launch;
 use crate::provider::local::observe::NodeClients;
 use crate::session::Session;
@@ -50,6 +51,8 @@ pub(super) struct HostsUpOptions<'a> {
     pub(super) ansible: Option<&'a Path>,
     /// The timeout of the whole command, if `--timeout` was given.
     pub(super) timeout: Option<Duration>,
+    /// Whether the roll of `node_settings` may make keys unavailable.
+    pub(super) accept_outage: bool,
 }
 
 /// Checks the hosts, has the plan confirmed, saves the local state, and only then changes the hosts.
@@ -76,6 +79,9 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let resize_plan = change.preview_resize(target.state.formed).await;
     resize_plan.show_and_confirm(session, target.name().as_str())?;
 
+    if let Some(declared) = options.request.node_settings().filter(|_| !target.state.formed) {
+        target.state.settings.clone_from(declared);
+    }
     prepare_cluster_dir(session, &mut target, options.binary)?;
 
     let deadline = UpDeadline::new(began, options.timeout, DEFAULT_TIMEOUT);
@@ -88,11 +94,27 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
 
     let is_new_cluster = !target.state.formed;
     let hosts_changed = run.apply(&mut target).await?;
-    let changed = hosts_changed || is_new_cluster || !resize_plan.is_empty();
+    // A roll takes the lock itself.
     drop(lock);
+    let settings_changed = Box::pin(roll_out_settings(session, &ssh, &target, options)).await?;
+    let changed = hosts_changed || is_new_cluster || !resize_plan.is_empty() || settings_changed;
 
     let stale = nodes_needing_restart(&ssh, &target).await;
     print_report(session, &target, changed, &stale, began)
+}
+
+/// Rolls out the file's `node_settings`, and returns whether any node restarted.
+async fn roll_out_settings(
+    session: &Session,
+    ssh: &Ssh,
+    target: &HostsTarget,
+    options: &HostsUpOptions<'_>,
+) -> Result<bool, CommandError> {
+    let Some(declared) = options.request.node_settings() else { return Ok(false) };
+    let recorded = options.request.without_changes();
+    let observe = async || Ok(service::observe_settings(ssh, target.hosts.hosts()).await);
+    let rollout = SettingsRollout { session, dir: &target.dir, declared, accept_outage: options.accept_outage };
+    rollout.run(observe, async |roll| disruptions::rolling_restart(session, &recorded, roll).await).await
 }
 
 fn check_local_inputs(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {

@@ -24,19 +24,22 @@ pub(super) use disruptions::{drill, rolling_restart};
 pub(super) use down::run as down;
 pub(super) use logs::run as logs;
 pub(super) use plan::run as plan;
-pub(super) use target::{ansible_inventory, count_nodes, desired_layout, load_existing, process_records};
+pub(super) use target::{
+    ansible_inventory, count_nodes, desired_layout, load_existing, process_records, recorded_settings,
+};
 pub(super) use up::run as up;
 
 /// Runs `cluster status` for a local cluster.
 pub(super) async fn status(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {
     let (dir, saved, topology) = load_existing(session, request)?;
-    let assessment = checks::assess(&dir, &saved, &topology).await?;
+    let assessment = checks::assess(&dir, &saved, &topology).await?.with_unfinished_roll(&dir);
     if session.is_machine_readable() {
         let no_hosts: &[()] = &[];
         assessment.print_json(session, saved.formed, no_hosts)?;
     } else {
         assessment.draw(session)?;
     }
+    assessment.print_warnings(session);
 
     // The warning only supplements the status, so a failure of this check must not change the exit code.
     if let Ok(Some(lost)) = lost_data::find(&dir, Some(&saved), &topology).await {

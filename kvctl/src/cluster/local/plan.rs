@@ -17,6 +17,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::process::ProcessRecord;
 use crate::provider::local::{launch, observe, ports};
+use crate::rolling::settings::SettingsPlan;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::ui::Tone;
@@ -32,6 +33,8 @@ struct LocalPlanReport<'a> {
     /// The ring change, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     ring: Option<&'a ResizePlan>,
+    #[serde(skip_serializing_if = "SettingsPlan::is_empty")]
+    node_settings: &'a SettingsPlan,
 }
 
 #[derive(Serialize)]
@@ -88,7 +91,9 @@ fn show(
     resize_plan: &ResizePlan,
 ) -> Result<Exit, CommandError> {
     certificates::note_due(session, &target.dir, CertificatePlan::of_topology(&target.topology));
-    let unchanged = process_plan.is_empty() && resize_plan.is_empty();
+    let settings_plan = target.preview_settings();
+    let changes_only_settings = process_plan.is_empty() && resize_plan.is_empty() && !settings_plan.is_empty();
+    let unchanged = process_plan.is_empty() && resize_plan.is_empty() && settings_plan.is_empty();
     let ports_taken: Vec<String> = port_conflicts(target, process_plan).iter().map(ToString::to_string).collect();
 
     if session.is_machine_readable() {
@@ -100,10 +105,16 @@ fn show(
             steps: process_plan.steps.iter().map(step_document).collect(),
             ports_taken,
             ring: if resize_plan.is_empty() { None } else { Some(resize_plan) },
+            node_settings: &settings_plan,
         })?;
     } else {
-        session.ui.line(headline(session, target, process_plan, resize_plan))?;
-        for line in ports_taken.iter().map(String::as_str).chain(resize_plan.to_string().lines()) {
+        session.ui.line(if changes_only_settings {
+            format!("{}  {}: node settings", session.ui.paint(Tone::Warning, "CHANGES"), target.dir.cluster())
+        } else {
+            headline(session, target, process_plan, resize_plan)
+        })?;
+        let ring_lines = resize_plan.to_string().lines().map(str::to_owned).collect();
+        for line in [ports_taken, ring_lines, settings_plan.lines()].concat() {
             session.ui.line(format!("  {line}"))?;
         }
     }

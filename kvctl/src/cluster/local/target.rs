@@ -8,7 +8,9 @@ use infra::spec::Specification;
 use infra::topology::{ClusterName, LocalSpec, Topology, TopologyNode};
 use serde_json::Map;
 
+use crate::cluster::health::single_copy;
 use crate::cluster::layout::invalid_spec_error;
+use crate::cluster::lifecycle::node_settings::RecordedSettings;
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::ring::resize::{DesiredRing, ResizePlan};
 use crate::context::DEFAULT_CLUSTER;
@@ -16,7 +18,10 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::platform;
 use crate::provider::hosts::inventory::{AnsibleInventory, InventoryCluster};
+use crate::provider::local::observe;
 use crate::provider::local::process::{ProcessRecord, ProcessStatus};
+use crate::provider::node_settings;
+use crate::rolling::settings::{NodeSettings, SettingsPlan};
 use crate::session::Session;
 use crate::state::{ClusterDir, LocalClusterState};
 
@@ -30,6 +35,8 @@ pub(super) struct LocalTarget {
     pub(super) topology: Topology,
     /// The nodes that remain after the change.
     pub(super) desired: Topology,
+    /// The `node_settings` of the file.
+    pub(super) declared: Option<NodeSettings>,
 }
 
 /// Combines a request with the cluster's saved state.
@@ -48,18 +55,19 @@ pub(super) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Loc
     };
     let draft = request.layout.apply(base)?;
 
+    let declared = request.node_settings().cloned();
     let formed_state = saved.as_ref().filter(|saved| saved.formed);
     let Some(current) = formed_state.map(|saved| &saved.draft) else {
         // Until the ring is formed, the request simply replaces the layout.
         let topology = parse(draft)?;
-        return Ok(LocalTarget { dir, saved, desired: topology.clone(), topology });
+        return Ok(LocalTarget { dir, saved, desired: topology.clone(), topology, declared });
     };
 
     // Existing zones keep their addresses in the desired layout.
     let desired = parse(draft.after(current))?;
     refuse_immutable_changes(dir.cluster(), current, desired.draft())?;
     let current_and_desired = parse(current.with(desired.draft()))?;
-    let target = LocalTarget { dir, saved, topology: current_and_desired, desired };
+    let target = LocalTarget { dir, saved, topology: current_and_desired, desired, declared };
     refuse_empty_file(request, &target)?;
     Ok(target)
 }
@@ -94,6 +102,17 @@ impl LocalTarget {
         DesiredRing::direct(&self.dir, &self.topology, &self.desired, leaving)
     }
 
+    /// Previews the change of the nodes' settings.
+    pub(super) fn preview_settings(&self) -> SettingsPlan {
+        let Some(declared) = &self.declared else { return SettingsPlan::default() };
+        match self.saved.as_ref().filter(|saved| saved.formed) {
+            Some(saved) => {
+                SettingsPlan::between(&observe::observe_settings(&self.dir, saved, &self.desired), declared, None)
+            }
+            None => SettingsPlan::initial(declared),
+        }
+    }
+
     /// Previews the ring change, which is empty if no ring has been formed.
     pub(super) async fn preview_resize(&self) -> ResizePlan {
         if !self.saved.as_ref().is_some_and(|saved| saved.formed) {
@@ -115,6 +134,13 @@ pub(crate) fn load_existing(
     let saved = dir.load()?.ok_or_else(|| unknown_cluster_error(session, request))?;
     let topology = parse(saved.draft.clone())?;
     Ok((dir, saved, topology))
+}
+
+/// Returns the settings that a new node gets. A file that cannot be read counts as empty, because no node can use it.
+pub(crate) fn recorded_settings(session: &Session, request: &ClusterRequest) -> Result<RecordedSettings, CommandError> {
+    let (dir, saved, _) = load_existing(session, request)?;
+    let values = saved.config.and_then(|path| node_settings::read(&path).ok()).unwrap_or_default();
+    Ok(RecordedSettings::in_dir(&dir, values))
 }
 
 /// An unknown name counts as local unless the command says otherwise, so the user may have meant another provider.
@@ -158,7 +184,8 @@ fn refuse_immutable_changes(
             let message =
                 format!("cluster {cluster} was formed with {formed} {what}; up cannot change that to {desired}");
             Err(CommandError::new(Exit::Refused, message)
-                .hint("nothing was changed; to create another cluster: kvctl cluster up NAME"))
+                .hint("nothing was changed; to create another cluster: kvctl cluster up NAME")
+                .hint(single_copy::copy_advice(&format!("--{what} {desired}"))))
         }
     }
 }
@@ -203,6 +230,7 @@ mod tests {
         insta::assert_snapshot!(error.render(), @r"
         error: cluster local was formed with 3 replicas; up cannot change that to 1
                nothing was changed; to create another cluster: kvctl cluster up NAME
+               to move the keys to a new cluster, stop the writers and run: kvctl backup all.kvb; then kvctl cluster up NEW --replicas 1 --restore-from all.kvb
         ");
     }
 }

@@ -16,8 +16,9 @@ use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 
 use super::target::{self, LocalTarget};
-use super::{data, down, lost_data, plan, report};
+use super::{data, disruptions, down, lost_data, plan, report};
 use crate::cluster::lifecycle::deadline::UpDeadline;
+use crate::cluster::lifecycle::node_settings::{self, SettingsRollout};
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::seconds_since;
 use crate::cluster::lifecycle::{certificates, partitions, save_context};
@@ -27,9 +28,9 @@ use crate::cluster::ring::resize::RingResizer;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::launch::{self, StartedNode};
-use crate::provider::local::observe::{NodeClients, configured_endpoint};
-use crate::provider::local::ports;
+use crate::provider::local::observe::{NodeClients, configured_endpoint, observe_settings};
 use crate::provider::local::process::{self, ProcessRecord, ProcessStatus};
+use crate::provider::local::{artifacts, ports};
 use crate::provider::nodes::credentials::{ExpectedCredentials, fetch_metrics};
 use crate::session::Session;
 use crate::state::{ClusterLock, LocalClusterState, check_private, secrets};
@@ -69,24 +70,37 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     let name = target.dir.cluster().to_string();
     resize_plan.show_and_confirm(session, &name)?;
 
-    if process_plan.is_empty() && resize_plan.is_empty() {
+    let has_work = !process_plan.is_empty() || !resize_plan.is_empty();
+    if has_work {
+        let binary = find_binary(session, &target, request, up)?;
+        refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, request, up)?;
+
+        let deadline = UpDeadline::new(began, up.timeout, default_timeout(&process_plan));
+        let run = LocalUpRun { session, target: &target, progress: session.ui.progress(), deadline };
+        run.apply(&process_plan, &binary, up.kvnode.as_ref(), &lock).await?;
+        // The leaving nodes are gone now, so the context and the report must not list them.
+        target.topology = target.desired.clone();
+    } else {
         save_settings_without_restart(&target)?;
-        save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
-        return report::print_up_report(session, &target, certificates_changed, began);
     }
-
-    let binary = find_binary(session, &target, request, up)?;
-    refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, request, up)?;
-
-    let deadline = UpDeadline::new(began, up.timeout, default_timeout(&process_plan));
-    let run = LocalUpRun { session, target: &target, progress: session.ui.progress(), deadline };
-    run.apply(&process_plan, &binary, up.kvnode.as_ref(), &lock).await?;
-
-    // The leaving nodes are gone now, so the context and the report must not list them.
-    target.topology = target.desired.clone();
     save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
-    let changed = true;
-    report::print_up_report(session, &target, changed, began)
+
+    // A roll takes the lock itself.
+    drop(lock);
+    let settings_changed = Box::pin(roll_out_settings(session, request, up)).await?;
+    report::print_up_report(session, &target, has_work || certificates_changed || settings_changed, began)
+}
+
+/// Rolls out the file's `node_settings`, and returns whether any node restarted. The plan's own restarts have no canary.
+async fn roll_out_settings(session: &Session, request: &ClusterRequest, up: &UpOptions) -> Result<bool, CommandError> {
+    let Some(declared) = request.node_settings() else { return Ok(false) };
+    let observe = async || {
+        let (dir, saved, topology) = target::load_existing(session, request)?;
+        Ok(observe_settings(&dir, &saved, &topology))
+    };
+    let dir = &session.folder(&request.cluster_name()?);
+    let rollout = SettingsRollout { session, dir, declared, accept_outage: up.accept_outage };
+    rollout.run(observe, async |options| disruptions::rolling_restart(session, request, options).await).await
 }
 
 fn check_api_certificate_and_key(target: &LocalTarget) -> Result<(), CommandError> {
@@ -260,6 +274,12 @@ impl LocalUpRun<'_> {
 
         // Save first, so that a non-empty cluster directory always has a cluster.json.
         dir.save(&saved)?;
+        if let Some(declared) = self.target.declared.as_ref().filter(|_| !saved.formed) {
+            let stored = artifacts::store_config(dir, &node_settings::save_declared(dir, declared)?);
+            saved.config =
+                Some(stored.map_err(|error| CommandError::failed("cannot save node_settings").because(&error))?);
+            dir.save(&saved)?;
+        }
         secrets::ensure(dir, topology, saved.formed)?;
         if previous_state.is_none() {
             self.progress.task("certificates, keys, tokens").done(&dir.root().display().to_string());

@@ -9,6 +9,7 @@ use kvnode_api::types::{NodeDocument, PartitionsDocument, RingChangeRequest, Rin
 
 use super::members;
 use super::rebalance::{self, RebalanceOptions, RebalanceStage};
+use crate::cluster::health::single_copy;
 use crate::cluster::health::store_summary::StoreSummary;
 use crate::error::CommandError;
 use crate::session::Session;
@@ -86,5 +87,12 @@ pub(crate) async fn request_ring_change(
     };
 
     let (response, stage) = rebalance::run(session, &client, request, options).await?;
+    // The warning only supplements the change, so a failed request must not make that look failed.
+    if matches!(change, NodeOperation::Add)
+        && let Ok(ring) = client.ring().await
+        && let Some(warning) = single_copy::warning(ring.replicas, response.nodes.len().max(ring.nodes.len()))
+    {
+        session.ui.warn(warning);
+    }
     Ok((response, stage, success_message))
 }

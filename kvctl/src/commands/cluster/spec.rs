@@ -28,7 +28,7 @@ pub struct SpecArgs {
 
 pub(super) async fn run(session: &Session, target: &Target) -> Result<Exit, CommandError> {
     let specification = dispatch::specification(session, target).await?;
-    let text = infra::spec::render(&specification);
+    let text = infra::spec::render(&specification) + &dispatch::recorded_settings(session, target)?.to_yaml();
     if session.is_machine_readable() {
         session.ui.json(&json!({ "cluster": described_cluster(&specification), "specification": text }))?;
     } else {

@@ -52,7 +52,8 @@ pub struct UpArgs {
     /// If the cluster has lost all its data, start it without any
     #[arg(long, conflicts_with = "restore_from")]
     start_empty: bool,
-    /// Replace instances all at once, and remove nodes even if the ring cannot be changed (aws)
+    /// Roll out node_settings with one or two replicas; in aws, also replace instances all at once, and remove nodes even
+    /// if the ring cannot be changed
     #[arg(long)]
     pub accept_outage: bool,
     /// Do not check permissions, quotas, zones and images first (aws)

@@ -1,11 +1,12 @@
-//! `kvctl node`: list the nodes, and choose which of them hold data.
+//! `kvctl node`: list, stop and start the nodes, and choose which of them hold data.
 //!
 //! `list` queries the first node that responds, whereas `cluster status` queries all nodes and inspects their
-//! processes. `shell` connects to an instance in AWS. The other commands change the ring (`change`). None of them
-//! starts or stops a process; `cluster up` does that.
+//! processes. `shell` connects to an instance in AWS. `maintenance` stops and starts a process. The other commands
+//! change the ring (`change`), and touch no process.
 
 mod change;
 mod list;
+mod maintenance;
 mod shell;
 
 use crate::cluster::dispatch::Target;
@@ -35,6 +36,12 @@ pub enum Command {
     /// Replace a node in the ring with another running node
     #[command(after_help = "Example:\n  kvctl node replace b1 --by b2")]
     Replace(change::NodeReplaceArgs),
+    /// Stop a node for maintenance, if that is safe; it keeps its data and its place in the ring
+    #[command(after_help = "Example:\n  kvctl node stop b1 --dry-run")]
+    Stop(maintenance::NodeStopArgs),
+    /// Start a stopped node, and wait until it is back in service
+    #[command(after_help = "Example:\n  kvctl node start b1")]
+    Start(maintenance::NodeStartArgs),
     /// Open a shell on a node's EC2 instance through Session Manager
     #[command(after_help = "Example:\n  kvctl node shell a1")]
     Shell(shell::NodeShellArgs),
@@ -52,6 +59,8 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
         Command::Undrain(args) => change::undrain(session, args).await,
         Command::Decommission(args) => change::decommission(session, args).await,
         Command::Replace(replace) => change::replace(session, replace).await,
+        Command::Stop(args) => maintenance::stop(session, target, args).await,
+        Command::Start(args) => maintenance::start(session, target, args).await,
         Command::Shell(shell) => shell::run(session, target, shell).await,
     }
 }

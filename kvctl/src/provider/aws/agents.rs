@@ -196,7 +196,18 @@ impl SsmAgents<'_> {
         Ok(assembled)
     }
 
-    /// Runs a script that restarts a node.
+    /// Runs a script that changes nothing and prints a short text in base64. Returns each node's text.
+    pub(super) async fn read_text<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a NodeName>,
+        text: &str,
+    ) -> BTreeMap<NodeName, Result<String, AgentError>> {
+        let script = SsmScript { text, purpose: "kvctl: settings of a node", limit: QUERY_TIMEOUT, changes: false };
+        let decode = |output: String| Ok(remote_command::decode_text(output.trim())?);
+        self.run(nodes, script).await.into_iter().map(|(node, output)| (node, output.and_then(decode))).collect()
+    }
+
+    /// Runs a script that restarts, stops or starts a node.
     pub(super) async fn restart(&self, node: &NodeName, text: &str) -> Result<(), AgentError> {
         let script = SsmScript { text, purpose: "kvctl: restart of a node", limit: RESTART_TIMEOUT, changes: true };
         self.run_on(node, script).await.map(drop)

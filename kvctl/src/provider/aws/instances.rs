@@ -20,7 +20,7 @@ use super::remote_command::{AgentRequest, ChangedCredentials};
 use crate::provider::nodes::credentials::NodeMetrics;
 
 /// Each node's instance id; `None` if it has no instance.
-pub(super) type InstanceIds = BTreeMap<NodeName, Option<String>>;
+pub(crate) type InstanceIds = BTreeMap<NodeName, Option<String>>;
 
 /// How long to wait for an SSM agent. It registers within half a minute of its instance's start.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(40);
@@ -265,7 +265,7 @@ pub async fn observe(
 }
 
 /// Maps each node to its live instance.
-pub(super) fn instance_ids(observed: &ObservedCluster, network: &Network) -> InstanceIds {
+pub(crate) fn instance_ids(observed: &ObservedCluster, network: &Network) -> InstanceIds {
     let is_live =
         |found: &&ObservedResource| !matches!(found.condition, ResourceStatus::Deleting { .. } | ResourceStatus::Gone);
     let instance = |node: &NodeName| {

@@ -1,6 +1,6 @@
 # What kvctl does on the machine of a node in AWS: asks the node's own API, has it take up changed tokens and
-# certificates, shows its journal, and restarts it, also with another program, configuration or certificate. The cloud's
-# agent runs it as root; nothing else reaches these machines.
+# certificates, shows its journal and settings, stops and starts it, and restarts it, also with another program,
+# configuration or certificate. The cloud's agent runs it as root; nothing else reaches these machines.
 # Settings stand before this text. Neither they nor what is printed may hold a secret: the cloud keeps both for weeks.
 # May be run again at any time.
 set -Eeuo pipefail
@@ -19,6 +19,8 @@ LIBRARY=/usr/local/lib/kvstore
 LINK=/usr/local/bin/kvnode
 BOOT_LOG=/var/log/kvstore-boot.log
 BOOT_LOCK=/run/kvstore-user-data.lock
+# The operator's settings follow this line of the configuration.
+MARK="# Added by kvctl rolling-restart."
 # Whose token root's is, in this node's list alone.
 OWNER="admin root-of-this-machine"
 
@@ -177,17 +179,33 @@ install_program() {
     point "$program"
 }
 
-# The operator's settings come after the machine's own. What both name, the daemon refuses.
-install_settings() {
-    local mark="# Added by kvctl rolling-restart."
-    cp -p "$ETC/kvnode.toml" "$ETC/kvnode.toml.part"
-    { sed "/^$mark\$/,\$d" "$ETC/kvnode.toml" && printf '%s\n' "$mark" && base64 -d <<<"$SETTINGS"; } \
-        >"$ETC/kvnode.toml.part"
-    # The first line may name the load balancer's subnets, which is only a default.
-    if (($(grep -Ec '^[[:space:]]*"?trusted-proxy' "$ETC/kvnode.toml.part") > 1)); then
-        sed -i '1{/^trusted-proxy/d}' "$ETC/kvnode.toml.part"
+# Prints the configuration with the operator's settings after the machine's own. What both name, the daemon refuses.
+# The first line names the load balancer's subnets, which is only a default. Release 0.1.0 does not know that setting.
+with_settings() {
+    local settings
+    settings=$(base64 -d <<<"$SETTINGS")
+    if [ -n "$PROXIES" ] && ! grep -Eq '^[[:space:]]*"?trusted-proxy' <<<"$settings" &&
+        [[ $("$LINK" --help) == *--trusted-proxy* ]]; then
+        printf 'trusted-proxy = %s\n' "$PROXIES"
     fi
+    sed -e '1{/^trusted-proxy/d}' -e "/^$MARK\$/,\$d" "$ETC/kvnode.toml"
+    printf '%s\n%s\n' "$MARK" "$settings"
+}
+
+install_settings() {
+    cp -p "$ETC/kvnode.toml" "$ETC/kvnode.toml.part"
+    with_settings >"$ETC/kvnode.toml.part"
     mv -f "$ETC/kvnode.toml.part" "$ETC/kvnode.toml"
+}
+
+print_settings() { sed -n "/^$MARK\$/,\$p" "$ETC/kvnode.toml" | base64 -w 0; }
+
+# Prints the daemon's complaints about the settings, if any, without their positions in the temporary file.
+check_settings() {
+    with_settings >"$WORK/kvnode.toml"
+    if "$LINK" check-config --config "$WORK/kvnode.toml" >"$WORK/said" 2>&1; then return 0; fi
+    [ -s "$WORK/said" ] || die "kvnode check-config failed without a reason"
+    sed -n "1,20{s|$WORK/kvnode.toml:[0-9:]* ||;p}" "$WORK/said" | base64 -w 0
 }
 
 install_certificate() {
@@ -352,8 +370,13 @@ restart() {
             exit 1
         fi
     fi
+    bring_up restart
+}
+
+# bring_up start|restart
+bring_up() {
     systemctl reset-failed kvnode.service 2>/dev/null || true
-    systemctl restart kvnode.service || die "kvnode.service does not start: $(systemctl is-active kvnode.service || true)"
+    systemctl "$1" kvnode.service || die "kvnode.service does not start: $(systemctl is-active kvnode.service || true)"
 }
 
 main() {
@@ -382,7 +405,11 @@ main() {
         boot-state) boot_state ;;
         boot-again) boot_again ;;
         leave) leave ;;
+        settings) print_settings ;;
+        check-settings) check_settings ;;
         restart) restart ;;
+        stop) systemctl stop kvnode.service ;;
+        start) bring_up start ;;
         *) die "nobody knows the task $TASK" ;;
     esac
 }

@@ -63,6 +63,8 @@ pub(super) struct RestartChange {
     pub(super) object: String,
     /// Settings to add, as TOML.
     pub(super) settings: Vec<u8>,
+    /// The value of `trusted-proxy` if the settings lack it, as TOML.
+    pub(super) proxies: String,
     /// Whether Parameter Store holds a new certificate.
     pub(super) certificate: bool,
     /// The cluster's Parameter Store path, without a trailing slash.
@@ -158,7 +160,7 @@ pub(super) fn restart_script(
     roll_back: bool,
 ) -> String {
     let settings = STANDARD.encode(&change.settings);
-    let pairs: [(&str, &str); 9] = [
+    let pairs: [(&str, &str); 10] = [
         ("NODE", node),
         ("OPERATION", operation),
         ("SIDE", if roll_back { "old" } else { "new" }),
@@ -166,10 +168,31 @@ pub(super) fn restart_script(
         ("BUCKET", &change.bucket),
         ("OBJECT", &change.object),
         ("SETTINGS", &settings),
+        ("PROXIES", &change.proxies),
         ("CERTIFICATE", if change.certificate { "yes" } else { "" }),
         ("PARAMETERS", &change.parameters),
     ];
     build_script(region, "restart", &pairs)
+}
+
+/// Returns a script that prints the settings that were added to the node's own, for [`decode_text`].
+pub(super) fn settings_script(region: &str) -> String {
+    build_script(region, "settings", &[])
+}
+
+/// Returns a script that prints the daemon's complaints about the settings of `change`, for [`decode_text`].
+pub(super) fn check_settings_script(region: &str, change: &RestartChange) -> String {
+    let settings = STANDARD.encode(&change.settings);
+    build_script(region, "check-settings", &[("SETTINGS", &settings), ("PROXIES", &change.proxies)])
+}
+
+pub(super) fn stop_script(region: &str) -> String {
+    build_script(region, "stop", &[])
+}
+
+/// Returns a script that starts the node unless it is running.
+pub(super) fn start_script(region: &str) -> String {
+    build_script(region, "start", &[])
 }
 
 fn build_script(region: &str, task: &str, settings: &[(&str, &str)]) -> String {

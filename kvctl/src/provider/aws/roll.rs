@@ -4,6 +4,7 @@
 //! passes through a command: the instance creates its own token, and fetches certificates with its own IAM role.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -22,10 +23,14 @@ use super::clock::RunClock;
 use super::instances;
 use super::observation::{self, TargetStates};
 use super::remote_command::{self, AgentRequest, AgentResponse};
+use crate::provider::node_settings;
 use crate::provider::nodes::lease::{self, LeaseVote};
 use crate::rolling::change::{ChangeSide, RollChange};
-use crate::rolling::driver::{ActionError, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver};
+use crate::rolling::driver::{
+    ActionError, ChangeCheck, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver,
+};
 use crate::rolling::observation::{ClusterObservation, NodeObservation, ObservedRing};
+use crate::rolling::settings::ObservedSettings;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{ClusterDir, secrets};
 
@@ -59,6 +64,8 @@ pub struct AwsRollDriver {
     /// The target group; none without a load balancer.
     group: Option<String>,
     change: remote_command::RestartChange,
+    /// Whether the roll's configuration file is empty, which leaves the nodes' settings as they are.
+    ignores_config: bool,
     /// The id of this operation's lease, which also identifies the operation.
     operation: Mutex<String>,
     /// The last ring, cached by its epoch's hash. An epoch never changes.
@@ -88,8 +95,17 @@ impl AwsRollDriver {
         let instances = instances::instance_ids(&seen, &cluster.network);
         let group = seen.of(Kind::TargetGroup).find(|found| found.cluster() == Some(cluster.network.cluster()));
         let group = group.map(|group| group.id.clone());
+        let ignores_config = change.config.is_some() && settings.is_empty();
         let change = restart_change(&cluster, change, settings);
-        Ok(Self { cluster, instances, group, change, operation: Mutex::default(), ring: Mutex::default() })
+        Ok(Self {
+            cluster,
+            instances,
+            group,
+            change,
+            ignores_config,
+            operation: Mutex::default(),
+            ring: Mutex::default(),
+        })
     }
 
     /// Cleans up on the instances. Call it after the last observation or action.
@@ -245,7 +261,22 @@ impl AwsRollDriver {
         let region = self.cluster.network.region();
         let roll_back = side == ChangeSide::Old;
         let script = remote_command::restart_script(region, node.as_str(), &operation, &self.change, roll_back);
-        self.agents().restart(node, &script).await.map_err(|error| ActionError::because(node.as_str(), &error))
+        self.control(node, &script).await
+    }
+
+    async fn control(&self, node: &NodeName, script: &str) -> Result<(), ActionError> {
+        self.agents().restart(node, script).await.map_err(|error| ActionError::because(node.as_str(), &error))
+    }
+
+    /// Has the canary's own binary check the new settings, which come from `file`.
+    async fn check_settings(&self, canary: &NodeName, file: &Path) -> ChangeCheck {
+        let script = remote_command::check_settings_script(self.cluster.network.region(), &self.change);
+        let mut complaints = self.agents().read_text([canary], &script).await;
+        match complaints.remove(canary).unwrap_or(Err(AgentError::NoInstance)) {
+            Ok(text) if text.is_empty() => ChangeCheck::Accepted,
+            Ok(text) => ChangeCheck::Rejected(format!("{canary} rejects {}: {}", file.display(), text.trim())),
+            Err(error) => ChangeCheck::Unchecked(format!("the configuration: {canary}: {error}")),
+        }
     }
 
     /// Uploads the binary to the cluster's bucket, as `cluster up` does, unless it is already there.
@@ -342,6 +373,7 @@ fn restart_change(cluster: &AwsRollTarget, change: &RollChange, settings: Vec<u8
     let parameter_store_root = cluster.network.parameter("");
     let mut inputs = remote_command::RestartChange {
         settings,
+        proxies: infra::user_data::default_trusted_proxy(&cluster.network),
         certificate: change.certificates,
         parameters: parameter_store_root.trim_end_matches('/').to_owned(),
         ..remote_command::RestartChange::default()
@@ -377,11 +409,15 @@ impl RollDriver for AwsRollDriver {
     }
 
     async fn perform(&self, action: &RollAction) -> Result<(), ActionError> {
+        let region = self.cluster.network.region();
         match action {
             RollAction::Drain { node } => self.drain(self.node(node)?).await,
             RollAction::Undrain { node } => self.undrain(self.node(node)?).await,
             RollAction::Restart { node, side } => self.restart(self.node(node)?, *side).await,
             RollAction::Probe { through } => self.probe(through).await,
+            RollAction::Stop { node } => self.control(self.node(node)?, &remote_command::stop_script(region)).await,
+            RollAction::Start { node } => self.control(self.node(node)?, &remote_command::start_script(region)).await,
+            RollAction::ConfirmPatch { node } => Err(ActionError::cannot_patch(node)),
         }
     }
 
@@ -396,6 +432,29 @@ impl RollDriver for AwsRollDriver {
 
     fn nodes(&self) -> Vec<NodeName> {
         self.instances.keys().cloned().collect()
+    }
+
+    async fn check(&self, change: &RollChange, nodes: &[NodeName]) -> ChangeCheck {
+        if change.program.is_some() {
+            return ChangeCheck::before_upload();
+        }
+        match nodes.first().zip(change.config.as_deref()) {
+            Some((canary, file)) if !self.ignores_config => self.check_settings(canary, file).await,
+            _ => ChangeCheck::Accepted,
+        }
+    }
+
+    /// Only a restart writes an instance's settings, so its file shows what the node runs with.
+    async fn settings(&self) -> ObservedSettings {
+        if self.ignores_config {
+            return ObservedSettings::new();
+        }
+        let script = remote_command::settings_script(self.cluster.network.region());
+        let texts = self.agents().read_text(self.instances.keys(), &script).await;
+        let parse = |text: Result<String, AgentError>| {
+            node_settings::parse(&text.map_err(|error| error.to_string())?).map(Into::into)
+        };
+        texts.into_iter().map(|(node, text)| (node, parse(text))).collect()
     }
 }
 

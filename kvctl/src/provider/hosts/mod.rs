@@ -2,7 +2,8 @@
 //!
 //! `cluster_state` stores the cluster's local state. `ssh` runs one command on one host, `facts` gathers a host's
 //! facts, and `ansible` runs the playbooks with the `inventory`. `roll` restarts nodes using `service` and
-//! `credentials`, and `rollback` saves their state for rollback. `faults` injects the faults of drills. `inspection`
+//! `credentials`, and `rollback` saves their state for rollback. `patch` runs a roll's command and
+//! reboot, and `faults` injects the faults of drills. `inspection`
 //! checks a host's requirements, and `tunnel` reaches a blocked API through ssh. `ssh_config` reads the
 //! operator's logins, and `data` finds a node's data. The callers make all decisions.
 
@@ -14,10 +15,11 @@ pub mod facts;
 mod faults;
 pub(crate) mod inspection;
 pub mod inventory;
+mod patch;
 pub mod read_token;
 pub mod roll;
 mod rollback;
-mod service;
+pub(crate) mod service;
 pub mod settings;
 pub mod ssh;
 pub(crate) mod ssh_config;

@@ -7,24 +7,29 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use infra::hosts::{Host, Hosts};
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 use parking_lot::Mutex;
 
 use super::cluster_state::{HostsState, store_binary, stored_binary_path};
-use super::credentials;
 use super::rollback::{HostRollbackRecord, HostStartConfig};
-use super::service;
 use super::settings::{self, SharedSettings};
 use super::ssh::Ssh;
+use super::{credentials, patch, service};
+use crate::provider::local::artifacts;
 use crate::provider::local::observe::{ClientsError, NodeClients};
 use crate::provider::local::rollback::CertificateAndKey;
+use crate::provider::node_settings::MAX_CONFIG_BYTES;
 use crate::provider::nodes::ClusterNodes;
 use crate::provider::nodes::lease_guard::LeaseGuard;
-use crate::rolling::change::{ChangeSide, RollChange};
-use crate::rolling::driver::{ActionError, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver};
+use crate::rolling::change::{ChangeSide, HostPatch, RollChange};
+use crate::rolling::driver::{
+    ActionError, ChangeCheck, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver,
+};
 use crate::rolling::observation::ClusterObservation;
+use crate::rolling::settings::ObservedSettings;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{self, ClusterDir, read_bounded, secrets};
 
@@ -33,7 +38,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for a restarted node's first response. After that, the roll's gates take over.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(100);
-pub(crate) const MAX_CONFIG_BYTES: u64 = 256 * 1024;
 
 /// The driver cannot be created. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +64,10 @@ pub struct HostsRollDriver {
     /// The new shared settings.
     settings: Option<SharedSettings>,
     certificates: bool,
+    /// What takes the place of a plain restart.
+    patch: Option<HostPatch>,
+    /// How long a host may take to report the result of its patch.
+    patch_timeout: Duration,
     state: Mutex<HostsState>,
     lease_guard: LeaseGuard,
     /// Nodes with a fault injected by a drill.
@@ -83,10 +91,19 @@ impl HostsRollDriver {
             binary_digest,
             settings,
             certificates: change.certificates,
+            patch: None,
+            patch_timeout: Duration::ZERO,
             state: Mutex::new(state),
             lease_guard: LeaseGuard::default(),
             broken: Mutex::default(),
         })
+    }
+
+    /// Makes each restart patch the node's host.
+    pub(crate) fn with_patch(mut self, patch: Option<HostPatch>, timeout: Duration) -> Self {
+        self.patch = patch;
+        self.patch_timeout = timeout;
+        self
     }
 
     pub(super) fn find(&self, name: &str) -> Result<&Host, ActionError> {
@@ -97,6 +114,11 @@ impl HostsRollDriver {
     /// Restarts a node with the roll's change, or without it for a rollback, and waits for its first response.
     async fn restart(&self, host: &Host, side: ChangeSide) -> Result<(), ActionError> {
         let name = &host.node.name;
+        if let Some(patch) = &self.patch {
+            let begun = patch::begin(&self.ssh, host, &self.lease_guard.operation(), patch).await;
+            return begun.map_err(|error| ActionError::because(&format!("{name} was not patched"), &error));
+        }
+
         let rollback = self.rollback_record(host).await?;
         let start_config = match side {
             ChangeSide::Old => rollback.start.clone(),
@@ -115,6 +137,49 @@ impl HostsRollDriver {
 
         self.wait_for_response(name).await;
         Ok(())
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), ActionError> {
+        service::start(&self.ssh, host).await.map_err(|error| ActionError { reason: error.to_string() })?;
+        self.wait_for_response(&host.node.name).await;
+        Ok(())
+    }
+
+    /// Rejects the reboot of the machine that runs kvctl.
+    async fn check_reboot(&self, nodes: &[NodeName]) -> ChangeCheck {
+        let hosts: Vec<&Host> = nodes.iter().filter_map(|node| self.hosts.host(node)).collect();
+        let results = join_all(hosts.iter().map(|host| patch::is_this_machine(&self.ssh, host))).await;
+
+        let mut check = ChangeCheck::Accepted;
+        for (host, result) in hosts.iter().zip(results) {
+            let name = &host.node.name;
+            match result {
+                Ok(false) => {}
+                Ok(true) => {
+                    let fix = "run kvctl on another machine, or select the other nodes with --node";
+                    return ChangeCheck::Rejected(format!(
+                        "kvctl runs on the host of {name} and cannot reboot it; {fix}"
+                    ));
+                }
+                Err(error) => {
+                    check = ChangeCheck::Unchecked(format!("whether kvctl runs on the host of {name}: {error}"));
+                }
+            }
+        }
+        check
+    }
+
+    /// Has the canary's own binary check the new settings.
+    async fn check_settings(&self, canary: &Host, file: &std::path::Path) -> ChangeCheck {
+        let checked = async {
+            let current = service::observe(&self.ssh, canary).await?;
+            service::check(&self.ssh, canary, &self.with_change(&current)).await
+        };
+        match checked.await {
+            Ok(None) => ChangeCheck::Accepted,
+            Ok(Some(why)) => ChangeCheck::Rejected(format!("{} rejects {}: {why}", canary.node.name, file.display())),
+            Err(error) => ChangeCheck::Unchecked(format!("the configuration: {error}")),
+        }
     }
 
     /// A timeout is no error here: the roll checks the node next, and applies the operator's own timeout.
@@ -216,6 +281,14 @@ impl RollDriver for HostsRollDriver {
             RollAction::Undrain { node } => self.nodes.undrain(node).await,
             RollAction::Restart { node, side } => self.restart(self.find(node)?, *side).await,
             RollAction::Probe { through } => self.nodes.probe(through).await,
+            RollAction::Stop { node } => {
+                let stopped = service::stop(&self.ssh, self.find(node)?).await;
+                stopped.map_err(|error| ActionError { reason: error.to_string() })
+            }
+            RollAction::Start { node } => self.start(self.find(node)?).await,
+            RollAction::ConfirmPatch { node } => {
+                patch::confirm(&self.ssh, self.find(node)?, &self.lease_guard.operation(), self.patch_timeout).await
+            }
         }
     }
 
@@ -229,6 +302,26 @@ impl RollDriver for HostsRollDriver {
 
     fn nodes(&self) -> Vec<NodeName> {
         self.nodes.names()
+    }
+
+    async fn check(&self, change: &RollChange, nodes: &[NodeName]) -> ChangeCheck {
+        if self.patch.as_ref().is_some_and(|patch| patch.reboot) {
+            return self.check_reboot(nodes).await;
+        }
+        if let Some(binary) = &change.program {
+            return match artifacts::check_is_kvnode(binary) {
+                Ok(()) => ChangeCheck::before_upload(),
+                Err(error) => ChangeCheck::Rejected(ActionError::because("the upgrade would fail", &error).reason),
+            };
+        }
+        match nodes.first().and_then(|canary| self.hosts.host(canary)).zip(change.config.as_deref()) {
+            Some((canary, file)) => self.check_settings(canary, file).await,
+            None => ChangeCheck::Accepted,
+        }
+    }
+
+    async fn settings(&self) -> ObservedSettings {
+        service::observe_settings(&self.ssh, self.hosts.hosts()).await
     }
 }
 

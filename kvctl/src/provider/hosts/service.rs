@@ -1,4 +1,4 @@
-//! A roll's operations on one host's service: query it, upload a binary, and switch over with a restart.
+//! A roll's operations on one host's service: query it, upload a binary, switch over with a restart, stop and start.
 //!
 //! Each is an idempotent remote command. Files are replaced atomically, and the node is down only for its restart.
 
@@ -6,17 +6,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use certificates::write_private;
+use futures_util::future::join_all;
 use infra::hosts::Host;
 
 use super::rollback::HostStartConfig;
 use super::ssh::{Error, RemoteCommand, Ssh};
+use crate::provider::node_settings;
+use crate::rolling::settings::{LoadedSettings, ObservedSettings};
 use crate::state::ClusterDir;
 
-const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for uploading a binary: tens of megabytes over a slow link.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// Timeout of a restart: the unit's 90 s stop timeout, plus a margin for a busy host.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(150);
+pub(super) const RESTART_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Prints the path of the running binary, or else of the installed one, and then the configuration. If both have the
 /// same digest it prints the installed one, which `up` may have moved from the directory of release 0.2.0.
@@ -51,6 +54,15 @@ ln -sfn \"$1\" /usr/local/bin/kvnode.new && mv -fT /usr/local/bin/kvnode.new /us
 mv -f \"$new\" /etc/kvstore/kvnode.toml || exit 1
 exec systemctl restart kvnode.service";
 
+/// Prints the complaints of the binary `$1` about the configuration `$2`, without their positions in its temporary file.
+const CHECK_CONFIGURATION: &str = "
+file=$(mktemp) || exit 1
+trap 'rm -f \"$file\"' EXIT
+printf %s \"$2\" >\"$file\" || exit 1
+said=$(\"$1\" check-config --config \"$file\" 2>&1) || printf '%s\\n' \"${said:-no reason}\" | sed \"s|$file:[0-9:]* ||\"";
+/// The playbooks' script, which prints `pending` if the node has started before its files were written.
+const PENDING: &str = include_str!("../../../../playbooks/roles/kvnode/files/pending.sh");
+
 /// Returns the path of a binary on a host. The playbooks use the same directory, which SELinux labels `bin_t`.
 pub(super) fn binary_path(digest: &str) -> String {
     format!("/usr/libexec/kvstore/{digest}/kvnode")
@@ -68,6 +80,54 @@ pub(super) async fn observe(ssh: &Ssh, host: &Host) -> Result<HostStartConfig, E
     let output = ssh.run(host, &remote_command).await?;
     let (binary, configuration) = output.split_once('\n').unwrap_or((&output, ""));
     Ok(HostStartConfig { program: binary.to_owned(), configuration: configuration.to_owned() })
+}
+
+/// Reads the shared settings of all hosts in parallel.
+pub(crate) async fn observe_settings(ssh: &Ssh, hosts: impl IntoIterator<Item = &Host>) -> ObservedSettings {
+    let reads = hosts.into_iter().map(|host| async { (host.node.name.clone(), read_settings(ssh, host).await) });
+    join_all(reads).await.into_iter().collect()
+}
+
+/// The playbook writes the configuration without restarting the node, so the file alone proves nothing.
+async fn read_settings(ssh: &Ssh, host: &Host) -> Result<LoadedSettings, String> {
+    let script = format!("echo \"$(\n{PENDING})\"\nexec cat /etc/kvstore/kvnode.toml");
+    let command = RemoteCommand {
+        what: "report its settings",
+        script: &script,
+        arguments: &[],
+        input: None,
+        limit: QUERY_TIMEOUT,
+    };
+    let output = ssh.run(host, &command).await.map_err(|error| error.to_string())?;
+
+    let (pending, configuration) = output.split_once('\n').unwrap_or_default();
+    Ok(LoadedSettings { values: node_settings::parse(configuration)?, is_stale: pending == "pending" })
+}
+
+/// Returns the complaints of a binary on the host about a configuration, or `None` if it accepts that.
+pub(super) async fn check(ssh: &Ssh, host: &Host, start_config: &HostStartConfig) -> Result<Option<String>, Error> {
+    let command = RemoteCommand {
+        what: "check the configuration",
+        script: CHECK_CONFIGURATION,
+        arguments: &[&start_config.program, &start_config.configuration],
+        input: None,
+        limit: QUERY_TIMEOUT,
+    };
+    let output = ssh.run(host, &command).await?;
+    Ok(Some(output.trim().to_owned()).filter(|complaints| !complaints.is_empty()))
+}
+
+pub(super) async fn stop(ssh: &Ssh, host: &Host) -> Result<(), Error> {
+    control(ssh, host, "stop kvnode", "exec systemctl stop kvnode.service").await
+}
+
+/// Starts the node, unless it is running.
+pub(super) async fn start(ssh: &Ssh, host: &Host) -> Result<(), Error> {
+    control(ssh, host, "start kvnode", "exec systemctl start kvnode.service").await
+}
+
+async fn control(ssh: &Ssh, host: &Host, what: &'static str, script: &str) -> Result<(), Error> {
+    ssh.run(host, &RemoteCommand { what, script, arguments: &[], input: None, limit: RESTART_TIMEOUT }).await.map(drop)
 }
 
 /// Uploads a binary to the host, unless it is already there.

@@ -11,7 +11,7 @@ use config::raw::{ConfigError, RawSettings};
 use infra::topology::StorageEngine;
 
 /// The settings that `kvnode.toml.j2` writes for every node.
-const PER_NODE_SETTINGS: [&str; 22] = [
+pub(crate) const PER_NODE_SETTINGS: [&str; 22] = [
     "name",
     "zone",
     "data-dir",
@@ -53,8 +53,9 @@ pub fn parse(path: &str, text: &str) -> Result<SharedSettings, Vec<ConfigError>>
 
     let shared_names = SETTINGS.iter().map(|(name, _)| *name).filter(|name| !PER_NODE_SETTINGS.contains(name));
     let settings_in_file = shared_names.filter_map(|name| {
-        let value = raw_settings.get(name)?.texts.first()?;
-        Some((name.to_owned(), value.clone()))
+        let entries = &raw_settings.get(name)?.texts;
+        // kvnode splits a list at its commas. An empty list sets nothing.
+        (!entries.is_empty()).then(|| (name.to_owned(), entries.join(",")))
     });
     Ok(settings_in_file.collect())
 }
@@ -115,6 +116,12 @@ mod tests {
         assert_eq!(merged, format!("{HOST}cache-size = \"1GiB\"\nmax-connections = \"100\"\n"));
         assert_eq!(merge(&merged, &settings), merged);
         assert_eq!(merge(&merged, &SharedSettings::new()), HOST);
+    }
+
+    #[test]
+    fn list_keeps_all_its_entries() {
+        let settings = parse("x", "trusted-proxy = [\"10.0.0.0/8\", \"192.0.2.1\"]\n").expect("good");
+        assert_eq!(settings["trusted-proxy"], "10.0.0.0/8,192.0.2.1");
     }
 
     #[test]

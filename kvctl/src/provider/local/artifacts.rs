@@ -62,7 +62,7 @@ pub fn store_remote_change(dir: &ClusterDir, change: &RollChange) -> Result<Roll
     Ok(RollChange { program: program.transpose()?, config: config.transpose()?, certificates: change.certificates })
 }
 
-fn store_config(dir: &ClusterDir, path: &Path) -> Result<PathBuf, Error> {
+pub(crate) fn store_config(dir: &ClusterDir, path: &Path) -> Result<PathBuf, Error> {
     copy(dir, path, "config-", 0o600)
 }
 
@@ -75,7 +75,7 @@ pub fn store_binary(dir: &ClusterDir, path: &Path) -> Result<PathBuf, Error> {
     copy(dir, path, "kvnode-", 0o700)
 }
 
-fn check_is_kvnode(path: &Path) -> Result<(), Error> {
+pub(crate) fn check_is_kvnode(path: &Path) -> Result<(), Error> {
     let output = Command::new(path).arg("--version").output();
     let output = output.map_err(|source| Error::Io { action: "run", path: path.to_owned(), source })?;
     let version = String::from_utf8_lossy(&output.stdout).trim().to_owned();

@@ -12,6 +12,7 @@ use kvnode_runtime::{clock, memory};
 use nix::sys::signal::Signal;
 
 use super::process::{self, ProcessRecord, ProcessStatus};
+use crate::provider::node_settings;
 use crate::state::{self, ClusterDir, secrets};
 
 /// The file name of the daemon's binary.
@@ -99,7 +100,8 @@ pub fn worker_threads(cores: usize, nodes: usize) -> usize {
     (cores / nodes.max(1)).max(1)
 }
 
-/// Returns a node's command line. Its flags take precedence over the configuration file.
+/// Returns a node's command line. Its flags take precedence over the configuration file, so the node's shares of the
+/// machine are left out if `node_settings` replace them.
 #[must_use]
 pub fn node_arguments(
     topology: &Topology,
@@ -135,13 +137,16 @@ pub fn node_arguments(
         pairs.push(("--storage-engine", engine.to_owned()));
     }
     pairs.extend(select_seeds(topology, node).into_iter().map(|other| ("--join", other.peer.to_string())));
-    match config {
-        // No `--cache-size`, because the file may set its own.
-        Some(config) => pairs.push(("--config", text(config.to_owned()))),
-        None => {
-            let cache_mib = memory::cache_share(machine.memory, topology.nodes().len()) / (1024 * 1024);
-            pairs.push(("--cache-size", format!("{cache_mib}MiB")));
-        }
+    pairs.extend(config.map(|config| ("--config", text(config.to_owned()))));
+
+    let declared = config.and_then(node_settings::read_declared);
+    // A file from `--config` gets no `--cache-size`, because it may set its own.
+    if config.is_none() || declared.is_some() {
+        let cache_mib = memory::cache_share(machine.memory, topology.nodes().len()) / (1024 * 1024);
+        pairs.push(("--cache-size", format!("{cache_mib}MiB")));
+    }
+    if let Some(declared) = declared {
+        pairs.retain(|(flag, _)| !declared.contains_key(flag.trim_start_matches('-')));
     }
 
     pairs.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect()

@@ -13,7 +13,9 @@ use kvclient::Client;
 
 use super::launch::{self, MachineResources};
 use super::process::{self, ProcessRecord, ProcessStatus};
+use crate::provider::node_settings;
 use crate::provider::nodes::{ClusterNodes, report};
+use crate::rolling::settings::{LoadedSettings, NodeSettings, ObservedSettings};
 use crate::routes;
 use crate::state::{ClusterDir, Error, LocalClusterState, read_bounded, secrets};
 
@@ -135,6 +137,28 @@ pub fn current_endpoint(dir: &ClusterDir, node: &TopologyNode) -> String {
     let running = record.filter(|record| matches!(record.presence(), ProcessStatus::Runs { .. }));
     let listens = running.and_then(|record| launch::flag_value(&record.arguments, "--listen-api").map(str::to_owned));
     listens.map_or_else(|| configured_endpoint(node), |address| format!("https://{address}"))
+}
+
+/// Returns the settings that each node runs with, or that a stopped one would start with.
+pub(crate) fn observe_settings(dir: &ClusterDir, saved: &LocalClusterState, topology: &Topology) -> ObservedSettings {
+    let arguments_of = |node: &TopologyNode| match process::find_for_node(dir, &node.name) {
+        Some(running) => running.arguments,
+        None => {
+            let config = saved.start_of(&node.name).config;
+            launch::node_arguments(topology, node, dir, MachineResources::observe(), config.as_deref())
+        }
+    };
+    topology.nodes().iter().map(|node| (node.name.clone(), effective_settings(&arguments_of(node)))).collect()
+}
+
+/// Returns the settings in a command line's configuration file that none of its flags overrides.
+fn effective_settings(arguments: &[String]) -> Result<LoadedSettings, String> {
+    let mut values = match launch::flag_value(arguments, "--config") {
+        Some(path) => node_settings::read(path.as_ref())?,
+        None => NodeSettings::new(),
+    };
+    values.retain(|name, _| launch::flag_value(arguments, &format!("--{name}")).is_none());
+    Ok(values.into())
 }
 
 /// Observes all nodes concurrently.

@@ -13,14 +13,18 @@ use parking_lot::Mutex;
 
 use super::artifacts;
 use super::launch::{self, StartedNode};
-use super::observe::{ClientsError, NodeClients};
+use super::observe::{ClientsError, NodeClients, observe_settings};
 use super::process::{self, ProcessRecord, ProcessStatus};
 use super::rollback::{CertificateAndKey, LocalRollbackRecord};
+use crate::provider::embedded;
 use crate::provider::nodes::ClusterNodes;
 use crate::provider::nodes::lease_guard::LeaseGuard;
 use crate::rolling::change::{ChangeSide, RollChange};
-use crate::rolling::driver::{ActionError, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver};
+use crate::rolling::driver::{
+    ActionError, ChangeCheck, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver,
+};
 use crate::rolling::observation::{ClusterObservation, NodeObservation};
+use crate::rolling::settings::ObservedSettings;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{self, ClusterDir, LocalClusterState, NodeStartConfig, secrets};
 
@@ -219,14 +223,30 @@ impl LocalRollDriver {
                 arguments: rollback.arguments.clone(),
                 start_config: rollback.start.clone(),
             },
-            ChangeSide::New => {
-                let start_config = NodeStartConfig {
-                    program: self.change.program.clone().or_else(|| rollback.start.program.clone()),
-                    config: self.change.config.clone().or_else(|| rollback.start.config.clone()),
-                };
-                self.command_for(node, start_config)
-            }
+            ChangeSide::New => self.command_for(node, with_change(&rollback.start, &self.change)),
         }
+    }
+
+    /// Stops a node. Its process record is deleted, because a record without a process means a crash.
+    async fn stop_node(&self, name: &NodeName) -> Result<(), ActionError> {
+        if let Some(record) = process::find_for_node(&self.dir, name) {
+            stop(name, &record).await?;
+        }
+        let removed = embedded::remove(&self.dir.process_file(name));
+        removed.map_err(|error| ActionError::because(&format!("cannot record the stop of {name}"), &error))
+    }
+
+    async fn start_unless_running(&self, name: &NodeName) -> Result<(), ActionError> {
+        if process::find_for_node(&self.dir, name).is_some() { Ok(()) } else { self.start_as_saved(name).await }
+    }
+
+    fn check_change(&self, change: &RollChange, canary: &NodeName) -> Result<(), ActionError> {
+        if let Some(binary) = &change.program {
+            artifacts::check_is_kvnode(binary)
+                .map_err(|error| ActionError::because("the upgrade would fail", &error))?;
+        }
+        let (node, current) = self.saved_launch(canary)?;
+        check_configuration(&self.command_for(node, with_change(&current.start_config, change)))
     }
 
     fn command_for(&self, node: &TopologyNode, start_config: NodeStartConfig) -> LaunchCommand {
@@ -307,6 +327,13 @@ impl LocalRollDriver {
     }
 }
 
+fn with_change(previous: &NodeStartConfig, change: &RollChange) -> NodeStartConfig {
+    NodeStartConfig {
+        program: change.program.clone().or_else(|| previous.program.clone()),
+        config: change.config.clone().or_else(|| previous.config.clone()),
+    }
+}
+
 /// Runs `check-config` with the new command line while the old process still serves.
 fn check_configuration(launch: &LaunchCommand) -> Result<(), ActionError> {
     let output =
@@ -358,6 +385,9 @@ impl RollDriver for LocalRollDriver {
             RollAction::Undrain { node } => self.nodes.undrain(node).await,
             RollAction::Restart { node, side } => self.restart(self.find(node)?, *side).await,
             RollAction::Probe { through } => self.nodes.probe(through).await,
+            RollAction::Stop { node } => self.stop_node(&self.find(node)?.name).await,
+            RollAction::Start { node } => self.start_unless_running(&self.find(node)?.name).await,
+            RollAction::ConfirmPatch { node } => Err(ActionError::cannot_patch(node)),
         }
     }
 
@@ -374,6 +404,17 @@ impl RollDriver for LocalRollDriver {
 
     fn nodes(&self) -> Vec<NodeName> {
         self.nodes.names()
+    }
+
+    async fn check(&self, change: &RollChange, nodes: &[NodeName]) -> ChangeCheck {
+        match nodes.first().map(|canary| self.check_change(change, canary)) {
+            Some(Err(error)) => ChangeCheck::Rejected(error.reason),
+            _ => ChangeCheck::Accepted,
+        }
+    }
+
+    async fn settings(&self) -> ObservedSettings {
+        observe_settings(&self.dir, &self.saved.lock(), &self.topology)
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::{RollDecision, RollMachine, RollStep};
 use crate::rolling::change::ChangeSide;
+use crate::rolling::driver::ActionError;
 use crate::rolling::event::{RollEventKind, RollOutcome};
 use crate::rolling::gate::RollGate;
 use crate::rolling::journal::{BatchStage, RestartBatch};
@@ -37,6 +38,12 @@ impl RollMachine {
             return self.stop(now, RollOutcome::TakenBack { nodes, why: failure.to_string() });
         }
         self.roll_back_or_stop(now, failure);
+    }
+
+    /// Ends the run after a failed patch. The batch is back in service, and its nodes are still to be done.
+    pub(super) fn patch_failed(&mut self, error: &ActionError) {
+        self.journal.batch = None;
+        self.finish_run(RollOutcome::Failed { what: error.reason.clone() });
     }
 
     /// Rolls back if the batch is a canary that got the change, and otherwise stops the roll.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use infra::topology::NodeName;
 
-use super::{MeasurementWindow, RollDecision, RollMachine, RollStep};
+use super::{MeasurementWindow, RollDecision, RollGoal, RollMachine, RollStep};
 use crate::rolling::driver::RollAction;
 use crate::rolling::event::{RollEventKind, RollOutcome};
 use crate::rolling::gate::{self, DrainBlocker, RollGate};
@@ -49,7 +49,9 @@ impl RollMachine {
         let nodes = order::next_batch(&self.journal.left, observation, &health, budget, canary, &self.limits);
         let already_unhealthy = nodes.iter().all(|node| health.unwell.contains(node));
 
-        let reasons = if self.journal.is_untouched() {
+        let reasons = if self.goal == RollGoal::Start {
+            Vec::new()
+        } else if self.journal.is_untouched() {
             // Before the first node is touched, all batches are checked, so that the roll does not stop halfway.
             let (_, reasons) = order::preview(observation, &self.journal, &self.limits);
             reasons
@@ -188,6 +190,10 @@ impl RollMachine {
         if let Some(decision) = self.request_lease_unless_fresh(now) {
             return Some(decision);
         }
+        if self.goal == RollGoal::Start {
+            self.skip_drain(now);
+            return None;
+        }
 
         let batch = self.journal.batch.as_ref()?;
         let not_restarted: Vec<&BatchNode> =
@@ -211,6 +217,15 @@ impl RollMachine {
             return None;
         }
         Some(RollDecision::Act(drains))
+    }
+
+    /// Moves on to starting the batch. The nodes may be running already, so the gates must not demand a new process.
+    fn skip_drain(&mut self, now: Duration) {
+        for batch_node in self.journal.batch.iter_mut().flat_map(|batch| &mut batch.nodes) {
+            batch_node.process = None;
+            batch_node.incarnation = 0;
+        }
+        self.enter(RollStep::Restart, now);
     }
 
     /// Waits until peers know of the drain and clients have left, then checks safety again. Returns `None` if the
@@ -285,6 +300,12 @@ impl RollMachine {
 
     /// Restarts the nodes that still run their old process. Returns `None` if there are none left.
     pub(super) fn restart(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
+        match self.goal {
+            RollGoal::Stop => return Some(self.act_on_batch(|node| RollAction::Stop { node })),
+            RollGoal::Start => return Some(self.act_on_batch(|node| RollAction::Start { node })),
+            RollGoal::Restart => {}
+        }
+
         let batch = self.journal.batch.as_mut()?;
         if batch.stage == BatchStage::Drain {
             // The first attempt records each node's current process, so that a different one proves the restart.
@@ -307,5 +328,18 @@ impl RollMachine {
             "a node is restarted only under a fresh lease"
         );
         Some(RollDecision::Act(restarts))
+    }
+
+    /// Finishes the batch once none of its nodes responds. Returns `None` if the machine has moved on to another step.
+    pub(super) fn await_stop(&mut self, now: Duration, observation: &ClusterObservation) -> Option<RollDecision> {
+        let mut nodes = self.journal.batch.as_ref()?.names().into_iter();
+        match nodes.find(|node| observation.report(node).is_some()) {
+            None => self.finish_batch(now),
+            Some(_) if now < self.step_started + self.limits.settle => {
+                return Some(self.wait(now, "it still responds".to_owned()));
+            }
+            Some(node) => self.stop(now, RollOutcome::Failed { what: format!("{node} still responds after its stop") }),
+        }
+        None
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use infra::topology::{NodeName, ZoneName};
 
-use super::{MeasurementWindow, RollDecision, RollMachine, RollStep, millis};
+use super::{MeasurementWindow, RollDecision, RollGoal, RollMachine, RollStep, millis};
 use crate::rolling::change::ChangeSide;
 use crate::rolling::driver::RollAction;
 use crate::rolling::event::{RollEventKind, RollOutcome};
@@ -43,7 +43,11 @@ impl RollMachine {
         // A node that only has to run skips the remaining gates, the probe and the soak, but is still undrained.
         match gate {
             RollGate::Service if only_needs_to_run => self.finish_batch(now),
+            // A new process does not show that the command has succeeded: the host starts one after a failure too.
+            RollGate::Service if self.journal.patch.is_some() => self.enter(RollStep::ConfirmPatch, now),
             RollGate::Service => self.enter(RollStep::Probe, now),
+            // A node that was running already may be drained, and is then not ready. The soak checks all gates.
+            RollGate::Restart if self.goal == RollGoal::Start => self.enter(RollStep::Undrain, now),
             _ if only_needs_to_run => self.enter(RollStep::Undrain, now),
             _ => self.enter(gate.next().map_or(RollStep::Undrain, RollStep::Gate), now),
         }
@@ -51,8 +55,7 @@ impl RollMachine {
     }
 
     pub(super) fn undrain(&self) -> RollDecision {
-        let nodes = self.journal.batch.iter().flat_map(|batch| &batch.nodes);
-        RollDecision::Act(nodes.map(|batch_node| RollAction::Undrain { node: batch_node.node.to_string() }).collect())
+        self.act_on_batch(|node| RollAction::Undrain { node })
     }
 
     /// Picks one ready node per zone, preferring those of the current batch.
@@ -139,7 +142,7 @@ impl RollMachine {
     }
 
     /// Marks the batch's nodes as done, or ends the run if they were rolled back.
-    fn finish_batch(&mut self, now: Duration) {
+    pub(super) fn finish_batch(&mut self, now: Duration) {
         self.emit(now, RollEventKind::Finished { took_ms: millis(now.saturating_sub(self.batch_started)) });
         let Some(batch) = self.journal.batch.take() else { return };
         let nodes = batch.names();

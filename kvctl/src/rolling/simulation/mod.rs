@@ -5,6 +5,7 @@
 
 mod durations;
 mod invariants;
+mod maintenance;
 mod rules;
 mod world;
 

@@ -47,6 +47,8 @@ pub(super) struct FaultRates {
     pub(super) failed_actions: u64,
     /// The rate at which a restarted node exits at once.
     pub(super) failed_starts: u64,
+    /// The rate at which the command of a patch fails. Its node is started again all the same.
+    pub(super) failed_commands: u64,
     /// A random node crashes during an observation, and returns later.
     pub(super) crashes: u64,
     /// Maximum gossip delay.
@@ -95,6 +97,8 @@ pub(super) struct SimRollNode {
     pub(super) cut_off: bool,
     /// The node never catches up after a restart.
     pub(super) stays_behind: bool,
+    /// Whether the command of a patch has succeeded, as the host records it. `None` if it has not run.
+    pub(super) patch_result: Option<bool>,
     lease: Option<(String, u64)>,
 }
 
@@ -137,6 +141,7 @@ impl SimRollCluster {
             epoch: 7,
             cut_off: false,
             stays_behind: false,
+            patch_result: None,
             lease: None,
         };
         let nodes = (0..zones).flat_map(|zone| (0..nodes_per_zone).map(move |index| node(zone, index))).collect();
@@ -297,6 +302,20 @@ impl SimRollCluster {
                     Ok(())
                 }
                 RollAction::Probe { .. } => Ok(()),
+                RollAction::Stop { node } => {
+                    let index = self.find(node);
+                    self.stop(index, NEVER);
+                    Ok(())
+                }
+                RollAction::Start { node } => {
+                    let index = self.find(node);
+                    // A process that is still starting is left alone.
+                    if self.nodes[index].up == NEVER {
+                        longest = longest.max(self.restart(node, ChangeSide::Old));
+                    }
+                    Ok(())
+                }
+                RollAction::ConfirmPatch { node } => self.confirm_patch(node),
             };
             let lost = self.rng.happens(self.faults.lost_responses);
             results.push(if lost { failed("no answer") } else { done });
@@ -320,7 +339,9 @@ impl SimRollCluster {
         let dies = self.rng.happens(self.faults.failed_starts)
             || (side == ChangeSide::New && self.defect == ChangeDefect::Dies);
         self.stop(index, if dies { NEVER } else { start });
+        let command_succeeds = !self.rng.happens(self.faults.failed_commands);
         let node = &mut self.nodes[index];
+        node.patch_result.get_or_insert(command_succeeds);
         node.side = side;
         node.disrupted_by_roll = true;
         node.restarts += 1;
@@ -333,15 +354,26 @@ impl SimRollCluster {
         start
     }
 
+    /// Reports the result of a host's patch, and forgets a failure.
+    fn confirm_patch(&mut self, node: &str) -> Result<(), ActionError> {
+        let index = self.find(node);
+        let result = &mut self.nodes[index].patch_result;
+        *result = result.filter(|has_succeeded| *has_succeeded);
+        result.map(drop).ok_or_else(|| ActionError { reason: "the command failed".to_owned() })
+    }
+
     /// Checks the invariants that must hold whenever a node is drained or restarted.
     fn check_invariants(&mut self, actions: &[RollAction]) {
         let mut restarted = Vec::new();
         let mut disturbed = Vec::new();
         for action in actions {
             match action {
-                RollAction::Restart { node, .. } => restarted.push(self.find(node)),
+                RollAction::Restart { node, .. } | RollAction::Stop { node } => restarted.push(self.find(node)),
                 RollAction::Drain { node } => disturbed.push(self.find(node)),
-                RollAction::Undrain { .. } | RollAction::Probe { .. } => {}
+                RollAction::Undrain { .. }
+                | RollAction::Probe { .. }
+                | RollAction::Start { .. }
+                | RollAction::ConfirmPatch { .. } => {}
             }
         }
         for replicas in &self.partitions {

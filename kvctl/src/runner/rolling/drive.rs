@@ -7,14 +7,13 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use kvnode_runtime::clock;
 
+use super::journal_file;
 use super::progress::RollDisplay;
-use super::{journal_file, output};
 use crate::error::CommandError;
-use crate::exit_code::Exit;
 use crate::rolling::driver::{ActionError, LeaseBasis, OperatorLease, RollAction, RollDriver};
 use crate::rolling::event::RollOutcome;
 use crate::rolling::journal::{RestartBatch, RollJournal};
-use crate::rolling::machine::{RollDecision, RollMachine};
+use crate::rolling::machine::{RollDecision, RollGoal, RollMachine};
 use crate::rolling::observation::ClusterObservation;
 use crate::session::Session;
 use crate::state::ClusterDir;
@@ -48,10 +47,10 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         observation: &ClusterObservation,
     ) -> Self {
         let lease = OperatorLease { id: machine.journal().id.clone(), holder: journal_file::lease_holder() };
-        let screen = RollDisplay::new(session, observation);
+        let screen = RollDisplay::new(session, observation, machine.goal());
         let began = clock::monotonic_now();
         // Only a resumed roll already has its journal on disk.
-        let written = if machine.journal().is_untouched() { None } else { Some(machine.journal().clone()) };
+        let written = journal_file::load(dir).ok().flatten().filter(|saved| saved.id == machine.journal().id);
         Self {
             session,
             dir,
@@ -66,16 +65,17 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         }
     }
 
-    fn elapsed(&self) -> Duration {
+    pub(super) fn elapsed(&self) -> Duration {
         clock::monotonic_now().duration_since(self.began)
     }
 
-    /// Runs the roll to its end and prints the result.
-    pub(crate) async fn run(mut self) -> Result<Exit, CommandError> {
-        let outcome = self.finish(output::RESUME_HINT).await?;
-        let seconds = self.elapsed().as_secs_f64();
-        let exit = output::print_result(self.session, self.dir.cluster(), &self.machine, &outcome, seconds)?;
-        self.screen.failure().map_or(Ok(exit), Err)
+    pub(super) const fn machine(&self) -> &RollMachine {
+        &self.machine
+    }
+
+    /// Returns the error from writing the event stream, if any.
+    pub(super) fn output_failure(self) -> Option<CommandError> {
+        self.screen.failure()
     }
 
     #[cfg(feature = "aws")]
@@ -125,7 +125,8 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
                 }
                 RollDecision::Act(actions) => {
                     debug_assert!(
-                        self.written.as_ref().is_some_and(|saved| saved.batch == self.machine.journal().batch),
+                        self.machine.goal() != RollGoal::Restart
+                            || self.written.as_ref().is_some_and(|saved| saved.batch == self.machine.journal().batch),
                         "the batch is saved before any action on it"
                     );
                     let results = self.with_redraws(self.perform(&actions)).await;
@@ -163,10 +164,13 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         }
     }
 
-    /// Saves the journal if it has changed. Before the first node is touched there is nothing to resume.
+    /// Saves the journal if it has changed. Before the first node is touched there is nothing to resume, and a stop
+    /// or a start is simply repeated.
     fn save_journal(&mut self) -> Result<(), CommandError> {
         let journal = self.machine.journal();
-        if journal.is_untouched() || self.written.as_ref() == Some(journal) {
+        // After a failed patch of its first node, a roll is untouched again, and its file must lose the batch.
+        let has_nothing_to_resume = journal.is_untouched() && self.written.is_none();
+        if self.machine.goal() != RollGoal::Restart || has_nothing_to_resume || self.written.as_ref() == Some(journal) {
             return Ok(());
         }
         journal_file::write(self.dir, journal)?;

@@ -5,9 +5,11 @@
 use std::path::PathBuf;
 
 use certificates::write_private;
+use infra::topology::NodeName;
 use kvnode_runtime::clock;
 use rand::TryRng;
 use rand::rngs::SysRng;
+use serde::Serialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -19,6 +21,46 @@ use crate::state::{self, ClusterDir, read_bounded};
 
 /// Size limit of a journal in bytes, a hundred times what a thousand nodes need.
 const MAX_JOURNAL_BYTES: u64 = 16 * 1024 * 1024;
+
+/// The id prefix of a roll in which `cluster up` replaces instances. Using the id keeps the journal readable by earlier
+/// releases.
+pub(crate) const REPLACEMENT_ID_PREFIX: &str = "replace-";
+
+/// A roll that has left a journal on this machine. It is the JSON field `unfinished_roll`.
+///
+/// It may still be running. Only its lock would tell, and taking that could make another command fail.
+#[derive(Debug, Clone, Default, Serialize)]
+pub(crate) struct UnfinishedRoll {
+    /// `None` if the journal cannot be read.
+    begun: Option<String>,
+    done: Vec<NodeName>,
+    left: Vec<NodeName>,
+    pub(crate) summary: String,
+    pub(crate) advice: String,
+}
+
+impl UnfinishedRoll {
+    pub(crate) fn warning(&self) -> String {
+        format!("warning: {}\n         {}", self.summary, self.advice)
+    }
+}
+
+/// Describes the roll whose journal is in the directory, if any. It never fails, because it only adds to a report.
+pub(crate) fn find_unfinished(dir: &ClusterDir) -> Option<UnfinishedRoll> {
+    let RollJournal { id, begun, done, left, .. } = match load(dir).transpose()? {
+        Ok(journal) => journal,
+        Err(error) => {
+            let summary = format!("a rolling restart is unfinished, and {}", error.message());
+            return Some(UnfinishedRoll { summary, advice: error.hints().join("; "), ..UnfinishedRoll::default() });
+        }
+    };
+
+    let progress = format!("{} of {} nodes are done", done.len(), done.len() + left.len());
+    let summary = format!("the rolling restart that began at {begun} is running or was interrupted: {progress}");
+    let resume = if id.starts_with(REPLACEMENT_ID_PREFIX) { "cluster up" } else { "rolling-restart --resume" };
+    let advice = format!("to continue it: kvctl {resume}; to give it up: kvctl rolling-restart --abandon");
+    Some(UnfinishedRoll { begun: Some(begun), done, left, summary, advice })
+}
 
 /// The journal of an unfinished roll, if there is one.
 ///

@@ -1,34 +1,71 @@
 //! A rolling restart for any provider: starts, resumes or abandons a roll.
 //!
 //! `rolling::machine` decides and a provider's driver acts. `drive` is the loop between them, `journal_file` stores the
-//! journal, `releases` refuses a roll that skips a release, and `progress` and `output` show progress and result.
+//! journal, `releases` refuses a roll that skips a release, and `review` checks and describes its change. `progress` and
+//! `output` show progress and result.
 
 pub(crate) mod drive;
 pub(crate) mod journal_file;
 pub(crate) mod output;
 mod progress;
 mod releases;
+mod review;
 
+use std::fs::File;
+use std::io::Read;
 use std::time::Duration;
 
 use infra::topology::{NodeName, ZoneName};
 
+use self::drive::RollRunner;
+use self::review::ChangeReview;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::artifacts;
-use crate::rolling::change::RollChange;
+use crate::rolling::change::{HostPatch, RollChange};
 use crate::rolling::driver::RollDriver;
+use crate::rolling::event::RollOutcome;
 use crate::rolling::journal::{JournalOptions, RollJournal};
 use crate::rolling::limits::RollLimits;
-use crate::rolling::machine::RollMachine;
+use crate::rolling::machine::{RollGoal, RollMachine};
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::order::{self, MaxUnavailable};
 use crate::session::Session;
 use crate::state::{self, ClusterDir};
 
+/// The command that a roll runs for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RollPurpose {
+    RollingRestart,
+    /// `cluster up` rolls out `node_settings`. It prints its own result, so a roll that stops is an error. With
+    /// `resume`, it finishes only the current batch, because the settings may have changed since.
+    NodeSettings,
+    NodeStop,
+    NodeStart,
+}
+
+impl RollPurpose {
+    const fn goal(self) -> RollGoal {
+        match self {
+            Self::RollingRestart | Self::NodeSettings => RollGoal::Restart,
+            Self::NodeStop => RollGoal::Stop,
+            Self::NodeStart => RollGoal::Start,
+        }
+    }
+
+    /// Returns the hint for a run that was aborted.
+    const fn resume_hint(self) -> &'static str {
+        match self {
+            Self::RollingRestart => output::RESUME_HINT,
+            Self::NodeSettings | Self::NodeStop | Self::NodeStart => output::REPEAT_HINT,
+        }
+    }
+}
+
 /// Options of a rolling restart.
 #[derive(Debug)]
 pub(crate) struct RollOptions {
+    pub(crate) purpose: RollPurpose,
     /// With `zones`, the nodes to restart. Both empty means all nodes.
     pub(crate) nodes: Vec<NodeName>,
     pub(crate) zones: Vec<ZoneName>,
@@ -45,6 +82,35 @@ pub(crate) struct RollOptions {
     pub(crate) accept_outage: bool,
     /// The new binary, configuration or certificates.
     pub(crate) change: RollChange,
+    /// Hosts only: the command and the reboot.
+    pub(crate) patch: Option<HostPatch>,
+}
+
+impl RollOptions {
+    /// Returns the default options for a roll of these nodes.
+    pub(crate) fn new(purpose: RollPurpose, nodes: Vec<NodeName>) -> Self {
+        let limits = RollLimits::default();
+        Self {
+            purpose,
+            nodes,
+            zones: Vec::new(),
+            max_unavailable: MaxUnavailable::default(),
+            dry_run: false,
+            resume: false,
+            abandon: false,
+            timeout: limits.back,
+            // Without a change there is nothing to compare the traffic for.
+            soak: if purpose.goal() == RollGoal::Restart { limits.soak } else { Duration::ZERO },
+            accept_outage: false,
+            change: RollChange::default(),
+            patch: None,
+        }
+    }
+
+    /// Returns the patch to apply: the journal's when resuming, else the requested one.
+    pub(crate) fn effective_patch(&self, unfinished: Option<&RollJournal>) -> Option<HostPatch> {
+        unfinished.filter(|_| self.resume).map_or(&self.patch, |journal| &journal.patch).clone()
+    }
 }
 
 /// Returns the change to roll out: the journal's when resuming, else the requested one with its files copied by
@@ -61,6 +127,12 @@ pub(crate) fn effective_change(
         return Ok(journal.change.clone());
     }
     if requested.dry_run {
+        // A dry run copies nothing, so it reads one byte to see that the real run could.
+        for path in requested.change.program.iter().chain(&requested.change.config) {
+            File::open(path).and_then(|mut file| file.read(&mut [0])).map_err(|error| {
+                CommandError::new(Exit::Refused, format!("cannot read {}", path.display())).because(&error)
+            })?;
+        }
         return Ok(requested.change.clone());
     }
     store_files(dir, &requested.change)
@@ -96,20 +168,89 @@ impl<D: RollDriver> Roll<'_, D> {
                 return Err(CommandError::usage("there is no unfinished rolling restart")
                     .hint("to start one: kvctl rolling-restart"));
             }
-            Some(journal) if !self.options.dry_run => return Err(existing_roll_error(self.dir, &journal)),
-            // A dry run changes nothing, so it may preview a new roll even while another one is unfinished.
-            Some(_) | None => {
-                let journal = self.new_journal(&observation, change)?;
-                releases::refuse_skipped_release(&observation, &journal).await?;
-                if self.options.dry_run {
-                    return output::print_preview(self.session, &observation, &journal, &limits);
-                }
-                self.confirm()?;
-                RollMachine::new(journal, limits)
+            // A dry run changes nothing and a start takes nothing down, so an unfinished roll does not block them.
+            Some(journal) if !self.options.dry_run && self.options.purpose != RollPurpose::NodeStart => {
+                return Err(existing_roll_error(self.dir, &journal));
             }
+            Some(_) | None => return self.begin(&observation, change, limits).await,
         };
+        self.execute(machine, &observation, None).await
+    }
 
-        drive::RollRunner::new(self.session, self.dir, self.driver, machine, &observation).run().await
+    /// Checks a new roll, and previews or runs it.
+    async fn begin(
+        &self,
+        observation: &ClusterObservation,
+        change: RollChange,
+        limits: RollLimits,
+    ) -> Result<Exit, CommandError> {
+        let Self { session, options, dir, driver } = *self;
+        let journal = self.new_journal(observation, change)?;
+        releases::refuse_skipped_release(observation, &journal).await?;
+
+        let (batches, reasons) = order::preview(observation, &journal, &limits);
+        let in_order: Vec<NodeName> = batches.iter().flat_map(|batch| batch.nodes.clone()).collect();
+        let review = ChangeReview::of(driver, observation, &journal, &in_order, &options.change).await;
+        let unfinished = journal_file::find_unfinished(dir);
+        if let Some(unfinished) = &unfinished {
+            session.ui.warn(unfinished.warning());
+        }
+        if options.dry_run {
+            let preview = output::RollPreview { batches, reasons, change: review, unfinished_roll: unfinished };
+            return output::print_preview(session, observation, &journal, options.purpose, preview);
+        }
+
+        // An unsafe cluster has an exit code of its own. If that passes, the canary finds the rejection again.
+        if let Some(why) = review.as_ref().and_then(ChangeReview::rejection) {
+            if journal.patch.is_some() {
+                return Err(CommandError::new(Exit::Refused, why).hint("nothing was changed"));
+            }
+            if reasons.is_empty() {
+                let canary = in_order.into_iter().take(1).collect();
+                let outcome = RollOutcome::TakenBack { nodes: canary, why: why.to_owned() };
+                return self.report(&RollMachine::new(journal, limits), &outcome, None, review.as_ref());
+            }
+        }
+
+        review.iter().flat_map(ChangeReview::lines).for_each(|line| session.ui.note(line));
+        self.confirm()?;
+        let machine = RollMachine::new(journal, limits).with_goal(options.purpose.goal());
+        self.execute(machine, observation, review.as_ref()).await
+    }
+
+    /// Runs the machine to its end, and reports the result.
+    async fn execute(
+        &self,
+        mut machine: RollMachine,
+        observation: &ClusterObservation,
+        review: Option<&ChangeReview>,
+    ) -> Result<Exit, CommandError> {
+        let Self { session, options, dir, driver } = *self;
+        let finishes_only_batch = options.purpose == RollPurpose::NodeSettings && options.resume;
+        if finishes_only_batch {
+            machine.interrupt();
+        }
+
+        let mut runner = RollRunner::new(session, dir, driver, machine, observation);
+        let outcome = runner.finish(options.purpose.resume_hint()).await?;
+        if finishes_only_batch && outcome == RollOutcome::Interrupted && !session.interruption.is_requested() {
+            journal_file::remove(dir);
+            return Ok(Exit::Ok);
+        }
+
+        let exit = self.report(runner.machine(), &outcome, Some(runner.elapsed()), review)?;
+        runner.output_failure().map_or(Ok(exit), Err)
+    }
+
+    fn report(
+        &self,
+        machine: &RollMachine,
+        outcome: &RollOutcome,
+        elapsed: Option<Duration>,
+        change: Option<&ChangeReview>,
+    ) -> Result<Exit, CommandError> {
+        let result = output::RollResult { purpose: self.options.purpose, machine, outcome, elapsed, change };
+        output::print_result(self.session, self.dir.cluster(), &result)
     }
 
     fn new_journal(&self, observation: &ClusterObservation, change: RollChange) -> Result<RollJournal, CommandError> {
@@ -123,7 +264,10 @@ impl<D: RollDriver> Roll<'_, D> {
             // A stopped node is started only if the change may fix it, or the operator selected nodes by name.
             start_stopped: has_change || has_named_nodes,
         };
-        Ok(RollJournal::new(journal_file::new_id()?, journal_file::now_rfc3339(), change, options, nodes))
+        let mut journal =
+            RollJournal::new(journal_file::new_id()?, journal_file::now_rfc3339(), change, options, nodes);
+        journal.patch.clone_from(&requested.patch);
+        Ok(journal)
     }
 
     /// Returns the nodes that the options select by name or zone, in restart order. No selection means all nodes.
@@ -160,8 +304,10 @@ impl<D: RollDriver> Roll<'_, D> {
 
 /// Returns the error for an existing journal, whose roll is either still running or was interrupted.
 fn existing_roll_error(dir: &ClusterDir, journal: &RollJournal) -> CommandError {
-    // A running roll holds the lock, so trying to take it distinguishes the two cases.
-    if let Err(busy @ state::Error::Busy { .. }) = dir.lock() {
+    // A running roll holds the lock, so trying to take it distinguishes the two cases. In AWS, this process has it.
+    if let Err(busy @ state::Error::Busy { pid, .. }) = dir.lock()
+        && pid != Some(std::process::id())
+    {
         return CommandError::new(Exit::Refused, busy.to_string())
             .hint("nothing was changed; wait for it to finish")
             .contended();

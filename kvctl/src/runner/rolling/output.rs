@@ -2,18 +2,22 @@
 //!
 //! It also renders the table of `--dry-run`: the order of the nodes, and the replicas that remain at each step.
 
+use std::time::Duration;
+
 use infra::topology::{ClusterName, NodeName};
 use serde::Serialize;
 
+use super::RollPurpose;
+use super::journal_file::UnfinishedRoll;
+use super::review::ChangeReview;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::rolling::event::RollOutcome;
 use crate::rolling::impact::QuorumImpact;
 use crate::rolling::journal::RollJournal;
-use crate::rolling::limits::RollLimits;
 use crate::rolling::machine::{RollMachine, RollRunSummary};
 use crate::rolling::observation::ClusterObservation;
-use crate::rolling::order::{self, MaxUnavailable};
+use crate::rolling::order::MaxUnavailable;
 use crate::rolling::reason::UnsafeReason;
 use crate::session::Session;
 use crate::ui::table::draw_table;
@@ -23,6 +27,8 @@ use crate::ui::{OutputMode, Tone, pluralize};
 const INDENTED_NEWLINE: &str = "\n         ";
 /// The hint for resuming an unfinished roll.
 pub(super) const RESUME_HINT: &str = "to continue: kvctl rolling-restart --resume";
+pub(super) const REPEAT_HINT: &str = "run the same command again to continue";
+const UNCHANGED: &str = "nothing was changed";
 
 /// The JSON output of a roll, which is the last line in `jsonl`.
 #[derive(Serialize)]
@@ -34,17 +40,38 @@ struct RollReport<'a> {
     end: &'a RollOutcome,
     done: &'a [NodeName],
     left: &'a [NodeName],
+    change: Option<&'a ChangeReview>,
     failed_probes: u32,
     seconds: f64,
     exit_code: u8,
 }
 
+/// How a run has ended.
+pub(super) struct RollResult<'a> {
+    pub(super) purpose: RollPurpose,
+    pub(super) machine: &'a RollMachine,
+    pub(super) outcome: &'a RollOutcome,
+    /// `None` if the check has rejected the change, so that the machine never ran.
+    pub(super) elapsed: Option<Duration>,
+    /// `None` for a plain restart, and for a resumed roll.
+    pub(super) change: Option<&'a ChangeReview>,
+}
+
+/// What a dry run has found.
+#[derive(Serialize)]
+pub(super) struct RollPreview {
+    pub(super) reasons: Vec<UnsafeReason>,
+    pub(super) batches: Vec<QuorumImpact>,
+    pub(super) change: Option<ChangeReview>,
+    pub(super) unfinished_roll: Option<UnfinishedRoll>,
+}
+
 /// The JSON output of a dry run.
 #[derive(Serialize)]
-struct RollPreview<'a> {
+struct PreviewReport<'a> {
     verdict: &'a str,
-    reasons: &'a [UnsafeReason],
-    batches: &'a [QuorumImpact],
+    #[serde(flatten)]
+    preview: &'a RollPreview,
     exit_code: u8,
 }
 
@@ -72,18 +99,29 @@ const fn verdict_label(exit: Exit, outcome: &RollOutcome) -> (&'static str, Tone
     }
 }
 
-/// Prints the result of a roll.
-pub(crate) fn print_result(
+/// Prints the result of a roll. The roll of `cluster up` prints none, and returns an error unless it is done.
+pub(super) fn print_result(
     session: &Session,
     cluster: &ClusterName,
-    machine: &RollMachine,
-    outcome: &RollOutcome,
-    seconds: f64,
+    result: &RollResult<'_>,
 ) -> Result<Exit, CommandError> {
+    let RollResult { purpose, machine, outcome, change, .. } = *result;
     let journal = machine.journal();
-    let tally = machine.tally();
     let exit = roll_exit_code(outcome, journal.is_untouched());
     let (verdict, tone) = verdict_label(exit, outcome);
+    let seconds = result.elapsed.unwrap_or_default().as_secs_f64();
+
+    // Programs see a change that the check rejects as one that the canary rolls back. Only the text tells them apart.
+    let (label, text) = match change.and_then(ChangeReview::rejection) {
+        Some(why) if result.elapsed.is_none() => {
+            ("REJECTED", [why, UNCHANGED].join("\n").replace('\n', INDENTED_NEWLINE))
+        }
+        _ => (verdict, render_result(purpose, journal, machine.tally(), outcome, seconds)),
+    };
+    if purpose == RollPurpose::NodeSettings {
+        let message = format!("node_settings are not applied to all nodes\n{}", text.replace(INDENTED_NEWLINE, "\n"));
+        return if exit == Exit::Ok { Ok(exit) } else { Err(CommandError::new(exit, message)) };
+    }
 
     let document = RollReport {
         event: "ended",
@@ -92,49 +130,72 @@ pub(crate) fn print_result(
         end: outcome,
         done: &journal.done,
         left: &journal.left,
-        failed_probes: tally.failed_probes,
+        change,
+        failed_probes: machine.tally().failed_probes,
         seconds,
         exit_code: exit as u8,
     };
-
     match session.settings.output {
         OutputMode::Json => session.ui.json(&document)?,
         OutputMode::Jsonl => session.ui.json_line(&document)?,
-        OutputMode::Table => {
-            let text = render_result(journal, tally, outcome, seconds);
-            session.ui.advise(format!("{}  {text}", session.ui.paint(tone, verdict)))?;
-        }
+        OutputMode::Table => session.ui.advise(format!("{}  {text}", session.ui.paint(tone, label)))?,
     }
     Ok(exit)
 }
 
 /// Returns the text that follows the verdict: what happened, how far the roll got, and what to do next.
-fn render_result(journal: &RollJournal, tally: &RollRunSummary, outcome: &RollOutcome, seconds: f64) -> String {
+fn render_result(
+    purpose: RollPurpose,
+    journal: &RollJournal,
+    tally: &RollRunSummary,
+    outcome: &RollOutcome,
+    seconds: f64,
+) -> String {
     let done = journal.done.len();
     let total = journal.done.len() + journal.left.len();
+    let resume_hint = purpose.resume_hint().to_owned();
     let lines = match outcome {
-        RollOutcome::Done => vec![success_summary(done, tally, seconds)],
+        RollOutcome::Done => success_lines(purpose, &journal.done, tally, seconds),
         RollOutcome::Abandoned => vec![format!("{done} of {total} nodes were restarted; no node is left drained")],
-        RollOutcome::Refused { reasons } => refusal_lines(reasons),
-        RollOutcome::NoLease { why } if journal.is_untouched() => vec![why.clone(), "nothing was changed".to_owned()],
+        RollOutcome::Refused { reasons } => refusal_lines(purpose, reasons),
+        RollOutcome::NoLease { why } if journal.is_untouched() => vec![why.clone(), UNCHANGED.to_owned()],
         RollOutcome::TakenBack { .. } => {
             vec![outcome.to_string(), "every node runs as before; see: kvctl logs".to_owned()]
         }
-        RollOutcome::Interrupted if journal.is_untouched() => vec!["nothing was changed".to_owned()],
-        RollOutcome::Interrupted => vec![format!("{done} of {total} nodes are done"), RESUME_HINT.to_owned()],
+        RollOutcome::Interrupted if journal.is_untouched() => vec![UNCHANGED.to_owned()],
+        RollOutcome::Interrupted => vec![format!("{done} of {total} nodes are done"), resume_hint],
         RollOutcome::Unsafe { .. }
         | RollOutcome::TimedOut { .. }
         | RollOutcome::Failed { .. }
         | RollOutcome::NoLease { .. } => {
-            vec![
-                outcome.to_string(),
-                format!("{done} of {total} nodes are done; see: kvctl cluster status, kvctl logs"),
-                RESUME_HINT.to_owned(),
-            ]
+            let progress = format!("{done} of {total} nodes are done; see: kvctl cluster status, kvctl logs");
+            [outcome.to_string(), progress].into_iter().chain(patch_hint(journal)).chain([resume_hint]).collect()
         }
     };
 
     lines.join("\n").replace('\n', INDENTED_NEWLINE)
+}
+
+/// Returns the further hint for a roll with a patch that has stopped. It has no batch if the host has reported a failure.
+fn patch_hint(journal: &RollJournal) -> Option<String> {
+    journal.patch.as_ref()?;
+    let hint = match journal.batch {
+        Some(_) => "the patch may still be running; on its host, see: journalctl --unit kvstore-patch",
+        None => "continuing repeats a failed command; to run another one, first: kvctl rolling-restart --abandon",
+    };
+    Some(hint.to_owned())
+}
+
+fn success_lines(purpose: RollPurpose, done: &[NodeName], tally: &RollRunSummary, seconds: f64) -> Vec<String> {
+    match (purpose, done) {
+        (RollPurpose::NodeStop, [node]) => vec![
+            format!("{node} is stopped; it stays in the ring, and health checks report it as down"),
+            "a reboot, a roll with a change, or cluster up outside AWS would also start it".to_owned(),
+            format!("to start it: kvctl node start {node}"),
+        ],
+        (RollPurpose::NodeStart, [node]) => vec![format!("{node} is in service, and has the writes that it missed")],
+        _ => vec![success_summary(done.len(), tally, seconds)],
+    }
 }
 
 /// Summarizes a completed roll of `done` nodes, including the step that took longest.
@@ -150,39 +211,51 @@ fn success_summary(done: usize, tally: &RollRunSummary, seconds: f64) -> String 
 }
 
 /// Returns the reasons for a refusal, followed by their distinct remedies.
-fn refusal_lines(reasons: &[UnsafeReason]) -> Vec<String> {
+fn refusal_lines(purpose: RollPurpose, reasons: &[UnsafeReason]) -> Vec<String> {
+    let remedy = |reason: &UnsafeReason| match (purpose, reason) {
+        // `node start` would need the lease, which needs a majority of the nodes.
+        (RollPurpose::NodeStop, UnsafeReason::Copies { .. }) => "to stop all nodes: kvctl cluster down".to_owned(),
+        _ => reason.remedy(),
+    };
+
     let mut lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
-    for remedy in reasons.iter().map(UnsafeReason::remedy) {
+    for remedy in reasons.iter().map(remedy) {
         if !lines.contains(&remedy) {
             lines.push(remedy);
         }
     }
-    lines.push("nothing was changed".to_owned());
+    lines.push(UNCHANGED.to_owned());
     lines
 }
 
 /// Prints the result of a dry run.
-pub(crate) fn print_preview(
+pub(super) fn print_preview(
     session: &Session,
     observation: &ClusterObservation,
     journal: &RollJournal,
-    limits: &RollLimits,
+    purpose: RollPurpose,
+    mut preview: RollPreview,
 ) -> Result<Exit, CommandError> {
-    let (batches, reasons) = order::preview(observation, journal, limits);
+    if let Some(why) = preview.change.as_ref().and_then(ChangeReview::rejection) {
+        preview.reasons.insert(0, UnsafeReason::Rejected { why: why.to_owned() });
+    }
+    let RollPreview { reasons, batches, change, .. } = &preview;
     let exit = if reasons.is_empty() { Exit::Ok } else { Exit::Refused };
     let (verdict, tone) = if reasons.is_empty() { ("SAFE", Tone::Good) } else { ("REFUSED", Tone::Bad) };
-    let document = RollPreview { verdict, reasons: &reasons, batches: &batches, exit_code: exit as u8 };
+
+    let document = PreviewReport { verdict, preview: &preview, exit_code: exit as u8 };
     match session.settings.output {
         OutputMode::Json => session.ui.json(&document)?,
         OutputMode::Jsonl => session.ui.json_line(&document)?,
         OutputMode::Table => {
             let text = if reasons.is_empty() {
-                describe_guarantee(journal, &batches)
+                describe_guarantee(journal, batches)
             } else {
-                refusal_lines(&reasons).join(INDENTED_NEWLINE)
+                refusal_lines(purpose, reasons).join("\n").replace('\n', INDENTED_NEWLINE)
             };
             session.ui.advise(format!("{}  {text}", session.ui.paint(tone, verdict)))?;
-            session.ui.line(batch_table(observation, &batches))?;
+            session.ui.line(batch_table(observation, batches))?;
+            change.iter().flat_map(ChangeReview::lines).try_for_each(|line| session.ui.line(line))?;
         }
     }
     Ok(exit)
@@ -231,8 +304,6 @@ fn batch_table(observation: &ClusterObservation, batches: &[QuorumImpact]) -> St
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::rolling::change::RollChange;
     use crate::rolling::gate::RollGate;
@@ -250,7 +321,8 @@ mod tests {
         let slowest = Some((vec![name("a1")], RollGate::InSync, Duration::from_millis(2100)));
         let tally = RollRunSummary { failed_probes: 0, slowest };
         let exit = roll_exit_code(end, journal.is_untouched());
-        format!("{}  {}\nexit {}", verdict_label(exit, end).0, render_result(&journal, &tally, end, 21.4), exit as u8)
+        let text = render_result(RollPurpose::RollingRestart, &journal, &tally, end, 21.4);
+        format!("{}  {text}\nexit {}", verdict_label(exit, end).0, exit as u8)
     }
 
     #[test]

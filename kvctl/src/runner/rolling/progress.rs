@@ -6,6 +6,7 @@ use infra::topology::NodeName;
 
 use crate::error::CommandError;
 use crate::rolling::event::{RollEvent, RollEventKind};
+use crate::rolling::machine::RollGoal;
 use crate::rolling::observation::ClusterObservation;
 use crate::session::Session;
 use crate::ui::progress::{ProgressDisplay, ProgressTask};
@@ -24,14 +25,26 @@ pub(super) struct RollDisplay<'a> {
     passed: Vec<String>,
     waiting: String,
     failure: Option<CommandError>,
+    /// The state in which a finished batch is.
+    end_state: &'static str,
 }
 
 impl<'a> RollDisplay<'a> {
-    pub(super) fn new(session: &'a Session, observation: &ClusterObservation) -> Self {
+    pub(super) fn new(session: &'a Session, observation: &ClusterObservation, goal: RollGoal) -> Self {
         let progress = session.ui.progress();
         let task = Some(progress.task("preflight"));
         let preflight = Some(preflight_summary(observation));
-        Self { session, progress, task, preflight, passed: Vec::new(), waiting: String::new(), failure: None }
+        let end_state = if goal == RollGoal::Stop { "stopped" } else { "back in service" };
+        Self {
+            session,
+            progress,
+            task,
+            preflight,
+            passed: Vec::new(),
+            waiting: String::new(),
+            failure: None,
+            end_state,
+        }
     }
 
     /// Shows events. Returns false once the event stream can no longer be written.
@@ -102,7 +115,7 @@ impl<'a> RollDisplay<'a> {
     /// Completes the batch's line.
     fn finish_batch(&mut self, took_ms: u64) {
         if let Some(task) = self.task.take() {
-            let gates = if self.hides_passed_gates() { "back in service".to_owned() } else { self.passed.join("  ") };
+            let gates = if self.hides_passed_gates() { self.end_state.to_owned() } else { self.passed.join("  ") };
             task.done(&format!("{gates}  ({})", format_seconds(took_ms)));
         }
         self.passed.clear();

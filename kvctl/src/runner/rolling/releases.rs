@@ -78,7 +78,7 @@ fn check_releases<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>, tar
 }
 
 /// Returns the release that `--version` prints, or else the one that is marked in the file.
-async fn release_of(binary: &Path) -> Option<String> {
+pub(super) async fn release_of(binary: &Path) -> Option<String> {
     let mut command = Command::new(binary);
     command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);
     let deadline = clock::monotonic_now() + VERSION_TIMEOUT;

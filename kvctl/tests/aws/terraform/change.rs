@@ -24,6 +24,16 @@ fn zone_replacement_resumes_after_up_is_killed() {
 
 #[test]
 #[ignore = "deep: terraform-changes"]
+fn settings_are_rolled_and_reach_a_new_instance() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
+    let command = |line: &str| lab.command(line);
+    let first = crate::maintenance::FIRST_SETTINGS;
+    crate::maintenance::change_settings(&RunningAwsCluster::start_with_spec("terraform", &lab.bed, command, first));
+}
+
+#[test]
+#[ignore = "deep: terraform-changes"]
 fn a_cluster_moves_to_graviton_one_node_at_a_time() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };

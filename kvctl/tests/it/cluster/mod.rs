@@ -21,6 +21,7 @@ mod local;
 mod lock;
 mod lock_jobs;
 mod lost_data;
+mod maintenance;
 mod monitoring;
 mod multiple_clusters;
 mod operations;

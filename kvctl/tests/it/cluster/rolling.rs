@@ -78,7 +78,7 @@ fn start_cluster_under_load() -> (LocalTestCluster, BackgroundLoad) {
     (local, load)
 }
 
-fn start_load(local: &LocalTestCluster) -> BackgroundLoad {
+pub(super) fn start_load(local: &LocalTestCluster) -> BackgroundLoad {
     let (endpoints, ca_pem, token) = local.credentials();
     let targets = LoadTarget::all(&endpoints, &ca_pem, &token).expect("a context that works");
     BackgroundLoad::start(targets, CLIENTS, || ())

@@ -55,6 +55,7 @@ fn refused_or_failed_roll_leaves_cluster_unchanged() {
 
     failing_binary_is_rolled_back(&local, &lines);
     skipped_release_stops_no_node(&local);
+    dry_run_refuses_exactly_the_changes_that_fail(&local);
     a_configuration_that_is_refused_stops_no_node(&local);
 
     let pids = local.pids();
@@ -95,6 +96,47 @@ fn skipped_release_stops_no_node(local: &LocalTestCluster) {
         let reported = local.exits(13, &format!("rolling-restart {flags}--upgrade {}", binary.display()));
         assert!(reported.contains("the new kvnode is 0.1.0, but only consecutive releases"), "{reported}");
     }
+    assert_eq!(local.pids(), before, "no node was stopped");
+}
+
+/// Tries each pair of a binary and a configuration. The real run must fail too, and name the operator's own file.
+fn dry_run_refuses_exactly_the_changes_that_fail(local: &LocalTestCluster) {
+    let before = local.pids();
+    let files =
+        [("good", "hint-age = \"2h\""), ("name", "hint_age = 1"), ("value", "hint-age = \"x\""), ("syntax", "=")];
+    for (name, text) in files {
+        std::fs::write(local.path(name), text).expect("written");
+    }
+    std::fs::create_dir(local.path("directory")).expect("made");
+    let daemon = PathBuf::from(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
+
+    // The real run exits with 2 for a file that it cannot use, and with 1 for one that the node rejects.
+    let binaries = [(None, 0), (Some(daemon), 0), (Some(local.path("good")), 2), (Some(local.path("missing")), 2)];
+    let configs = [("good", 0), ("name", 1), ("value", 1), ("syntax", 1), ("missing", 2), ("directory", 2)];
+    for (binary, binary_exit) in &binaries {
+        for (config, config_exit) in configs {
+            let upgrade = binary.as_ref().map(|path| format!(" --upgrade {}", path.display())).unwrap_or_default();
+            let line = format!("rolling-restart local --config {}{upgrade}", local.path(config).display());
+            let exit = config_exit.max(*binary_exit);
+            let preview = local.exits(if exit == 0 { 0 } else { 13 }, &format!("{line} --dry-run"));
+            if exit == 0 {
+                assert!(preview.contains("setting  hint-age: (default) -> 2h"), "{preview}");
+                let version = env!("CARGO_PKG_VERSION");
+                assert_eq!(
+                    preview.contains(&format!("version  {version} -> {version}")),
+                    binary.is_some(),
+                    "{preview}"
+                );
+            } else if binary.is_none() || exit == 2 && config_exit == 0 {
+                let reported = local.exits(exit, &line);
+                assert!(binary.is_some() || reported.contains(&format!("HOME/{config}")), "{reported}");
+            }
+        }
+    }
+
+    let rejected = local.json(1, &format!("rolling-restart --config {}", local.path("name").display()));
+    assert_eq!((rejected["end"].as_str(), rejected["change"]["rejected"].is_string()), (Some("taken_back"), true));
+    assert!(local.exits(2, "rolling-restart --reboot").contains("for clusters on hosts"));
     assert_eq!(local.pids(), before, "no node was stopped");
 }
 

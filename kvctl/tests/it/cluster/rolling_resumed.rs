@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::local::LocalTestCluster;
+use super::local::{LocalTestCluster, eventually};
 
 /// The stages of one node's restart, in order, each as the field and value that identify its event.
 const STAGES: [(&str, &str); 7] = [
@@ -29,7 +29,7 @@ fn stream_roll_events(roll: &mut Child) -> impl Iterator<Item = Value> {
 }
 
 /// Kills a roll when it reaches a stage. Returns false if it exited earlier.
-fn kill_roll_at_stage(local: &LocalTestCluster, line: &str, (key, value): (&str, &str)) -> bool {
+pub(super) fn kill_roll_at_stage(local: &LocalTestCluster, line: &str, (key, value): (&str, &str)) -> bool {
     let mut command = local.command(&format!("{line} -o jsonl"));
     let mut roll = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("kvctl runs");
     let reached = stream_roll_events(&mut roll).any(|event| event[key] == value);
@@ -37,6 +37,25 @@ fn kill_roll_at_stage(local: &LocalTestCluster, line: &str, (key, value): (&str,
     roll.kill().expect("a child of this test");
     roll.wait().expect("a child of this test");
     reached
+}
+
+/// The roll is only a warning, also if its journal cannot be read.
+fn assert_unfinished_roll_is_shown(local: &LocalTestCluster) {
+    eventually("the nodes have settled", || local.run("rolling-restart --dry-run").exit == 0);
+    let journal = local.dir().join("roll.json");
+    let saved = std::fs::read(&journal).expect("a journal");
+    for (content, expected) in [(&b"{"[..], "cannot be read"), (&saved, "rolling-restart --resume")] {
+        std::fs::write(&journal, content).expect("written");
+        for command in ["cluster status", "doctor"] {
+            let reported = local.exits(0, command);
+            assert!(reported.contains(expected), "{command}: {reported}");
+        }
+    }
+    for command in ["cluster status", "rolling-restart --dry-run"] {
+        let report = local.json(0, command);
+        assert!(report["unfinished_roll"]["left"].as_array().is_some_and(|left| !left.is_empty()), "{report}");
+    }
+    assert!(local.exits(13, "node stop c1").contains("is unfinished"));
 }
 
 #[test]
@@ -48,6 +67,7 @@ fn roll_resumes_after_kill_at_each_stage() {
         assert!(kill_roll_at_stage(&local, line, stage), "it never came to {stage:?}");
         line = "rolling-restart --resume --dwell 1s";
     }
+    assert_unfinished_roll_is_shown(&local);
     local.exits(0, line);
     let after = local.pids();
     assert!(after.len() == 3 && before.iter().all(|(node, pid)| after[node] != *pid), "{before:?}, {after:?}");

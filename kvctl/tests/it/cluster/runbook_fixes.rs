@@ -25,12 +25,20 @@ const CONFIRM: &str = "kvctl() { command kvctl --yes \"$@\"; }";
 
 /// Runs the code blocks between a runbook's heading and the next one, and checks their exit codes and output.
 pub(super) fn follow(local: &LocalTestCluster, runbook: &str, heading: &str) {
-    let text = fs::read_to_string(repository_root().join("docs/runbooks").join(runbook)).expect("a runbook");
+    let before = describe_default_cluster(local);
+    follow_page(local, &format!("runbooks/{runbook}"), heading);
+    assert_eq!(describe_default_cluster(local), before, "{runbook} changed the other cluster");
+    assert_eq!(local.json(0, "context show")["name"], "stage");
+}
+
+/// Like [`follow`], for any page of the manual and any cluster.
+pub(super) fn follow_page(local: &LocalTestCluster, page: &str, heading: &str) {
+    let text = fs::read_to_string(repository_root().join("docs").join(page)).expect("a page");
     let mut sections = text.split("\n#").map(|section| section.trim_start_matches(['#', ' ']));
     let section = sections.find(|section| section.lines().next() == Some(heading)).expect("a section");
-    let section = section.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
-    let steps: Vec<Step> = section.split("```").skip(1).step_by(2).flat_map(transcript::parse).collect();
-    assert!(!steps.is_empty(), "{runbook} has no commands under {heading}");
+    let blocks = section.split("```").skip(1).step_by(2);
+    let steps: Vec<Step> = blocks.flat_map(|block| transcript::parse(&unindent(block))).collect();
+    assert!(!steps.is_empty(), "{page} has no commands under {heading}");
 
     let results = tempfile::tempdir().expect("a directory");
     let script = format!("{CONFIRM}\n{}", transcript::script(&steps, results.path(), str::to_owned));
@@ -39,11 +47,14 @@ pub(super) fn follow(local: &LocalTestCluster, runbook: &str, heading: &str) {
     let mut shell = Command::new("bash");
     shell.args(["-o", "pipefail", "-c", &script]).current_dir(local.path(""));
     shell.env_clear().env("PATH", path).env("KVCTL_STATE_DIR", local.path("state"));
-    let before = describe_default_cluster(local);
     assert!(shell.status().expect("bash runs").success());
     transcript::assert_results(&steps, results.path());
-    assert_eq!(describe_default_cluster(local), before, "{runbook} changed the other cluster");
-    assert_eq!(local.json(0, "context show")["name"], "stage");
+}
+
+/// Removes the indentation of a code block in a list, which is that of its closing fence.
+fn unindent(block: &str) -> String {
+    let indentation = block.rsplit('\n').next().unwrap_or_default();
+    block.replace(&format!("\n{indentation}"), "\n")
 }
 
 /// The process, the ring and the keys of the cluster that a command would fall back to.

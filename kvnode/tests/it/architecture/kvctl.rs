@@ -168,7 +168,10 @@ const AWS: ImportRules = &[
     ("verify", &["account", "state", "resources", "safeguards"]),
     ("list", &["account"]),
     ("rolling_restart", &["account", "state", "nodes"]),
-    ("up", &["account", "state", "nodes", "resources", "change", "observation", "safeguards", "engine"]),
+    (
+        "up",
+        &["account", "state", "nodes", "resources", "change", "observation", "safeguards", "engine", "rolling_restart"],
+    ),
     ("down", &["account", "state", "resources", "engine"]),
     ("command", &["account", "state", "engine", "status", "up", "down"]),
     ("mod", &["*"]),

@@ -19,12 +19,14 @@ use sha2::{Digest, Sha256};
 use super::failure::{self, CommandStage};
 use super::state_dir::{DAEMON_FILE, load_json, save_json};
 use crate::cluster::aws_target::{AwsTarget, MAX_SETTINGS_BYTES, NODE_SETTINGS_FILE};
+use crate::cluster::lifecycle::node_settings::RecordedSettings;
 use crate::error::CommandError;
 use crate::provider::aws::material;
-use crate::provider::binary_check;
 use crate::provider::elf::{Architecture, Glibc};
 use crate::provider::local::launch;
+use crate::provider::{binary_check, node_settings};
 use crate::rolling::change::RollChange;
+use crate::rolling::settings::NodeSettings;
 use crate::session::Session;
 use crate::state::{self, read_bounded};
 
@@ -68,6 +70,9 @@ pub(super) struct DaemonRecord {
     prometheus_sha256: Option<String>,
     binary_rollout: Rollout,
     settings_rollout: Rollout,
+    /// Whether `up` has ever been given `node_settings`. Releases up to 0.6.0 may drop it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_declared_settings: bool,
     /// Whether no daemon has started yet. It is in this file because 0.4.0 refuses a state with any further file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_first_start: bool,
@@ -107,6 +112,12 @@ pub(crate) fn record_first_start(target: &AwsTarget, is_first_start: bool) -> Re
     let record = load(target)?;
     if record.is_first_start == is_first_start {
         return Ok(());
+    }
+
+    // A new cluster starts with its declared settings, also if another command finishes its first `up`.
+    let settings = &target.network.draft().node_settings;
+    if is_first_start && !settings.is_empty() {
+        save_settings(target, settings)?;
     }
     save_json(&target.dir, DAEMON_FILE, &DaemonRecord { is_first_start, ..record })
 }
@@ -379,7 +390,35 @@ fn record_settings(session: &Session, target: &AwsTarget, file: &[u8]) -> Result
         session.ui.warn("warning: new instances will not get these settings, which exceed EC2's limit for user data");
         return Ok(());
     }
+    save_settings(target, &settings)
+}
+
+fn save_settings(target: &AwsTarget, settings: &str) -> Result<(), CommandError> {
     Ok(write_private(&target.dir.root().join(NODE_SETTINGS_FILE), settings.as_bytes()).map_err(state::Error::from)?)
+}
+
+/// Returns the settings that new instances get. Text that this release cannot parse counts as empty.
+pub(crate) fn recorded_settings(target: &AwsTarget) -> Result<RecordedSettings, CommandError> {
+    let text = read_bounded(&target.dir.root().join(NODE_SETTINGS_FILE), MAX_SETTINGS_BYTES)?.unwrap_or_default();
+    let values = node_settings::parse(&String::from_utf8_lossy(&text)).unwrap_or_default();
+    Ok(RecordedSettings { values, is_declared: load(target)?.has_declared_settings })
+}
+
+/// Records declared settings that all nodes run with, so that new instances get them too.
+pub(crate) fn record_declared_settings(target: &AwsTarget, declared: &NodeSettings) -> Result<(), CommandError> {
+    save_settings(target, &node_settings::lines(declared).join("\n"))?;
+    let record = DaemonRecord { has_declared_settings: true, settings_rollout: Rollout::default(), ..load(target)? };
+    save_json(&target.dir, DAEMON_FILE, &record)
+}
+
+/// Refuses declared settings that a new instance could not get.
+pub(crate) fn check_declared_settings(target: &AwsTarget) -> Result<(), CommandError> {
+    let Some(declared) = &target.declared_settings else { return Ok(()) };
+    if fits_user_data(&target.network, &node_settings::lines(declared).join("\n")) {
+        return Ok(());
+    }
+    Err(CommandError::usage("node_settings exceed EC2's limit for an instance's user data")
+        .hint("nothing was changed; shorten them"))
 }
 
 fn fits_user_data(network: &Network, settings: &str) -> bool {

@@ -22,18 +22,17 @@ use crate::rolling::limits::RollLimits;
 use crate::rolling::machine::RollMachine;
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::order;
+use crate::runner::rolling::journal_file::REPLACEMENT_ID_PREFIX;
 use crate::runner::rolling::{drive, journal_file, output, unfinished_error};
 use crate::session::Session;
 use crate::state::ClusterDir;
 
-/// The id prefix that marks a replacement roll. Using the id keeps the journal readable by earlier releases.
-const ROLL_ID_PREFIX: &str = "replace-";
 /// The hint for resuming a replacement.
 pub(crate) const RESUME_HINT: &str = "to continue: kvctl cluster up";
 
 /// Whether the journal belongs to an instance replacement by `cluster up`.
 pub(crate) fn is_replacement(journal: &RollJournal) -> bool {
-    journal.id.starts_with(ROLL_ID_PREFIX)
+    journal.id.starts_with(REPLACEMENT_ID_PREFIX)
 }
 
 /// Returns the current batch of an unfinished replacement roll, or `None` if there is no such roll.
@@ -105,7 +104,7 @@ fn resume_or_start_journal(target: &AwsTarget) -> Result<RollJournal, CommandErr
         return if is_replacement(&journal) { Ok(journal) } else { Err(unfinished_error(&journal)) };
     }
 
-    let id = format!("{ROLL_ID_PREFIX}{}", journal_file::new_id()?);
+    let id = format!("{REPLACEMENT_ID_PREFIX}{}", journal_file::new_id()?);
     let options = JournalOptions { start_stopped: true, ..JournalOptions::default() };
     let no_nodes_yet = Vec::new();
     Ok(RollJournal::new(id, journal_file::now_rfc3339(), RollChange::default(), options, no_nodes_yet))

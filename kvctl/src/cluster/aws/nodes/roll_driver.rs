@@ -1,15 +1,21 @@
-//! Finds the instances of a cluster and builds the driver that rolls them.
+//! Finds the instances of a cluster and builds the driver that rolls them, which also reads their settings.
 //!
 //! Nothing is changed here; `rolling` decides the actions.
 
 use std::path::Path;
 
+use infra::observed::ObservedCluster;
+
+use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::AwsTarget;
 use crate::cluster::aws::account::failure::{self, CommandStage};
-use crate::cluster::aws_target::MAX_SETTINGS_BYTES;
+use crate::cluster::aws_target::{MAX_SETTINGS_BYTES, saved_spec_file};
 use crate::error::CommandError;
+use crate::provider::aws::instances;
 use crate::provider::aws::roll::{AwsRollDriver, AwsRollTarget};
 use crate::rolling::change::RollChange;
+use crate::rolling::driver::RollDriver;
+use crate::rolling::settings::SettingsPlan;
 use crate::session::Session;
 use crate::state::read_bounded;
 
@@ -36,6 +42,28 @@ pub(crate) async fn find_instances(
     };
     let found = AwsRollDriver::find(roll_target, change, settings).await;
     found.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))
+}
+
+/// Previews the change of the nodes' settings. A node is taken to have the recorded ones if it has no instance yet, or
+/// if this identity may not run commands on it.
+pub(crate) async fn preview_settings(
+    session: &Session,
+    target: &AwsTarget,
+    observed: &ObservedCluster,
+) -> Result<SettingsPlan, CommandError> {
+    let Some(declared) = &target.declared_settings else { return Ok(SettingsPlan::default()) };
+    if !saved_spec_file(&target.dir).exists() {
+        return Ok(SettingsPlan::initial(declared));
+    }
+
+    let recorded = binaries::recorded_settings(target)?.values;
+    let mut settings = find_instances(session, target, &RollChange::default()).await?.settings().await;
+    for (node, instance) in instances::instance_ids(observed, &target.network) {
+        if instance.is_none() {
+            settings.insert(node, Ok(recorded.clone().into()));
+        }
+    }
+    Ok(SettingsPlan::between(&settings, declared, Some(&recorded)))
 }
 
 fn read_settings(path: &Path) -> Result<Vec<u8>, CommandError> {

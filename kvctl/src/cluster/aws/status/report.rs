@@ -27,6 +27,7 @@ use crate::cluster::health::status::{self, ClusterAssessment, HealthDetails};
 use crate::cluster::health::verdict::StatusVerdict;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::runner::rolling::journal_file::{self, UnfinishedRoll};
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::ui::table::draw_table;
@@ -56,6 +57,8 @@ struct AwsStatusReport<'a> {
     nodes_not_asked: Option<&'a str>,
     #[serde(flatten)]
     details: Option<HealthDetails<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unfinished_roll: Option<UnfinishedRoll>,
     nodes: &'a [status::NodeStatusRow],
 }
 
@@ -218,12 +221,16 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
         calls: observation.calls,
         nodes_not_asked: status.nodes_not_asked.as_deref(),
         details: nodes.and_then(ClusterAssessment::details),
+        unfinished_roll: journal_file::find_unfinished(&target.dir),
         nodes: nodes.map(|nodes| &nodes.rows[..]).unwrap_or_default(),
     };
     print_result(session, &document, |ui| {
         ui.advise(status.headline(session, target))?;
         print_details(session, &document, nodes)
     })?;
+
+    nodes.iter().for_each(|nodes| nodes.print_warnings(session));
+    document.unfinished_roll.iter().for_each(|roll| session.ui.warn(roll.warning()));
     Ok(status.verdict.exit)
 }
 

@@ -24,6 +24,7 @@ use crate::cluster::options::UpOptions;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::rolling::settings::SettingsPlan;
 use crate::session::Session;
 use crate::ui::{Stream, Tone};
 
@@ -43,6 +44,8 @@ struct AwsPlanReport<'a> {
     nodes: Option<&'a NodeChangePreview>,
     /// Network access that is now blocked and that the plan would reopen.
     openings: Vec<NewPublicAccess>,
+    #[serde(skip_serializing_if = "SettingsPlan::is_empty")]
+    node_settings: &'a SettingsPlan,
     state: StatePlan,
     plan: &'a Plan,
 }
@@ -82,6 +85,7 @@ pub(crate) async fn run(
         outage: pending.nodes.outage(plan),
         nodes: pending.nodes.preview(),
         openings: new_public_access(plan),
+        node_settings: &pending.settings,
         state: pending.state,
         plan,
     };
@@ -191,6 +195,7 @@ pub(super) fn render(
         &pending.resources.observed,
     ));
     text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
+    text.extend(pending.settings.lines().into_iter().map(|line| line + "\n"));
     text.push_str(&pending.state.render(is_short));
     if verdict(pending) != PlanVerdict::NoChanges {
         text.push_str(&overview::render_cost(&target.network, &connected.desired));

@@ -18,6 +18,7 @@ use crate::cluster::aws::resources::overview::{self, print_result};
 use crate::cluster::aws::resources::short_plan::{self, MAX_LISTED_CREATIONS};
 use crate::cluster::aws::state::StatePlan;
 use crate::error::CommandError;
+use crate::rolling::settings::SettingsPlan;
 use crate::session::Session;
 use crate::ui::{Stream, Tone};
 
@@ -37,6 +38,8 @@ struct TerraformPlanReport<'a> {
     /// The steps that kvctl takes itself.
     repairs: &'a [PlanStep],
     nodes: Option<&'a NodeChangePreview>,
+    #[serde(skip_serializing_if = "SettingsPlan::is_empty")]
+    node_settings: &'a SettingsPlan,
     state: StatePlan,
 }
 
@@ -107,6 +110,7 @@ pub(super) fn render_plan(
         &pending.resources.observed,
     ));
     text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
+    text.extend(pending.settings.lines().into_iter().map(|line| line + "\n"));
     text.push_str(&pending.state.render(is_short));
     if !changes.is_empty() {
         text.push_str(&overview::render_cost(&driver.target.network, &driver.connected.desired));
@@ -174,6 +178,7 @@ pub(super) fn print_plan(
         changes: &plan.file.changes.changes,
         repairs: plan.repairs.as_ref().map_or(&[], |repairs| &repairs.steps),
         nodes: pending.nodes.preview(),
+        node_settings: &pending.settings,
         state: pending.state,
     };
 

@@ -1,0 +1,83 @@
+//! Runs the command and the reboot of `rolling-restart --exec` and `--reboot` on one host, through `patch.sh`.
+//!
+//! The host does the work by itself and records the result. The roll only starts it, waits for the node, and then asks.
+
+use std::time::Duration;
+
+use infra::hosts::Host;
+use kvnode_runtime::clock;
+
+use super::service::{QUERY_TIMEOUT, RESTART_TIMEOUT};
+use super::ssh::{Error, RemoteCommand, Ssh};
+use crate::rolling::change::HostPatch;
+use crate::rolling::driver::ActionError;
+
+const SCRIPT: &str = include_str!("patch.sh");
+/// Differs between machines, and between the boots of one machine.
+const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
+/// The interval between queries of a host that is unreachable or still at work.
+const POLL: Duration = Duration::from_secs(2);
+
+/// Starts the patch of the roll `operation`, unless the host has done so already.
+pub(super) async fn begin(ssh: &Ssh, host: &Host, operation: &str, patch: &HostPatch) -> Result<(), Error> {
+    let reboot = if patch.reboot { "yes" } else { "" };
+    let arguments = ["begin", operation, reboot, patch.exec.as_deref().unwrap_or_default()];
+    let command = RemoteCommand {
+        what: "start the patch",
+        script: SCRIPT,
+        arguments: &arguments,
+        input: None,
+        limit: RESTART_TIMEOUT,
+    };
+    ssh.run(host, &command).await.map(drop)
+}
+
+/// Waits until the host reports the result of its patch. The error of a failed command has its last output.
+pub(super) async fn confirm(ssh: &Ssh, host: &Host, operation: &str, timeout: Duration) -> Result<(), ActionError> {
+    let name = &host.node.name;
+    let arguments = ["result", operation];
+    let command = RemoteCommand {
+        what: "report its patch",
+        script: SCRIPT,
+        arguments: &arguments,
+        input: None,
+        limit: QUERY_TIMEOUT,
+    };
+
+    let deadline = clock::monotonic_now() + timeout;
+    loop {
+        let awaited = match ssh.run(host, &command).await {
+            Ok(output) if output.trim() == "done" => return Ok(()),
+            Ok(output) => match output.strip_prefix("failed\n") {
+                Some(why) => {
+                    return Err(ActionError { reason: format!("the patch of {name} failed: {}", printable(why)) });
+                }
+                None => "it is still running".to_owned(),
+            },
+            Err(error) => error.to_string(),
+        };
+        if clock::monotonic_now() >= deadline {
+            return Err(ActionError { reason: format!("the result of the patch of {name} is not known: {awaited}") });
+        }
+        clock::sleep(POLL).await;
+    }
+}
+
+/// Keeps a command's output from controlling the operator's terminal.
+fn printable(output: &str) -> String {
+    output.trim_end().replace(|letter: char| letter.is_control() && letter != '\n', " ")
+}
+
+/// Whether kvctl itself runs on the host.
+pub(super) async fn is_this_machine(ssh: &Ssh, host: &Host) -> Result<bool, Error> {
+    // Only Linux has the file, and every host runs Linux.
+    let Ok(own) = std::fs::read_to_string(BOOT_ID_FILE) else { return Ok(false) };
+    let command = RemoteCommand {
+        what: "report its boot id",
+        script: "cat \"$1\"",
+        arguments: &[BOOT_ID_FILE],
+        input: None,
+        limit: QUERY_TIMEOUT,
+    };
+    Ok(ssh.run(host, &command).await?.trim() == own.trim())
+}

@@ -1,0 +1,186 @@
+//! Changes settings, stops a node, and patches and reboots three hosts, all under load and with kills of kvctl.
+//!
+//! The hosts themselves are asked what has happened. A machine that reboots ends its container, so the test plays the
+//! firmware and starts it again.
+
+use std::time::Duration;
+
+use kvnode_runtime::clock;
+use serde_json::json;
+
+use crate::background::BackgroundKvctl;
+use crate::cluster::{HostsCluster, NODES};
+use crate::operator::HostsOperator;
+use crate::steps::SHOW_PROCESS;
+
+const CLIENTS: usize = 8;
+const UP: &str = "cluster up -f three.yaml";
+const BOOT_ID: &str = "cat /proc/sys/kernel/random/boot_id";
+const COUNT_RUNS: &str = "cat /var/tmp/runs 2>/dev/null | wc -l";
+/// The exit status of systemd-nspawn when the machine reboots.
+const REBOOT_EXIT_CODE: i32 = 133;
+const TIMEOUT: Duration = Duration::from_secs(400);
+/// A patch that takes as long as `hold` exists, and fails if `broken` does. It must never meet a running node.
+const PATCH: &str = "#!/bin/sh
+systemctl is-active --quiet kvnode && exit 99
+echo run >>/var/tmp/runs
+while [ -e /var/tmp/hold ]; do sleep 0.2; done
+if [ -e /var/tmp/broken ]; then echo 'E: Unable to locate package libfoo' >&2; exit 100; fi";
+
+fn on_each(cluster: &HostsCluster, line: &str) -> [String; 3] {
+    NODES.map(|[name, _, _]| cluster.host(name).run(line))
+}
+
+fn write_spec(cluster: &HostsCluster, settings: &str) {
+    HostsOperator::new(cluster).write_spec("three.yaml", &NODES.map(|[name, _, _]| name));
+    let text = std::fs::read_to_string(cluster.file("three.yaml")).expect("written");
+    std::fs::write(cluster.file("three.yaml"), format!("{text}node_settings: {settings}\n")).expect("written");
+}
+
+/// Asserts each node's limit for values, by writing one that only a limit above 2 KiB admits.
+#[track_caller]
+fn assert_large_values_are_accepted(cluster: &HostsCluster, expected: [bool; 3]) {
+    std::fs::write(cluster.file("large"), "x".repeat(4096)).expect("written");
+    let put = |[_, _, address]: [&str; 3]| {
+        HostsOperator::new(cluster).run(&format!("kv put large --file large --endpoint https://{address}:8080")).is_ok()
+    };
+    assert_eq!(NODES.map(put), expected);
+}
+
+/// Powers rebooting machines on again until `is_done` holds.
+#[track_caller]
+fn run_firmware(cluster: &mut HostsCluster, mut is_done: impl FnMut(&HostsCluster) -> bool) {
+    let deadline = clock::monotonic_now() + TIMEOUT;
+    while !is_done(cluster) {
+        assert!(clock::monotonic_now() < deadline, "{:?}", std::fs::read_to_string(cluster.file("roll.log")));
+        for host in &mut cluster.hosts {
+            if let Some(status) = host.running.as_mut().expect("it runs").try_wait().expect("our child") {
+                assert_eq!(status.code(), Some(REBOOT_EXIT_CODE));
+                host.start(&[]);
+            }
+        }
+        clock::pause_thread(Duration::from_millis(100));
+    }
+}
+
+fn start(cluster: &HostsCluster, line: &str) -> BackgroundKvctl {
+    HostsOperator::new(cluster).start(line, "roll.log")
+}
+
+/// Runs kvctl while machines reboot, asserts its exit code and returns its output.
+#[track_caller]
+#[expect(clippy::print_stderr, reason = "a test that fails shows every command before the failure")]
+fn run(cluster: &mut HostsCluster, line: &str, exit: i32) -> String {
+    let mut kvctl = start(cluster, line);
+    run_firmware(cluster, |_| kvctl.child.try_wait().expect("our child").is_some());
+    eprintln!("$ kvctl {line}\n{}", kvctl.output());
+    assert_eq!(kvctl.wait().code(), Some(exit));
+    kvctl.output()
+}
+
+pub(crate) fn run_all(cluster: &mut HostsCluster) {
+    write_spec(cluster, "{max-value-size: 2KiB}");
+    run(cluster, &format!("{UP} --kvnode kvnode"), 0);
+    assert_large_values_are_accepted(cluster, [false; 3]);
+    let load = HostsOperator::new(cluster).start_load_on(&NODES, CLIENTS);
+
+    dry_run_asks_the_first_node(cluster);
+    settings_arrive_after_an_abandoned_and_a_killed_roll(cluster);
+    one_node_stops_and_starts(cluster);
+    for host in &cluster.hosts {
+        host.run(&format!("cat >/usr/local/bin/patch-host <<'END'\n{PATCH}\nEND\nchmod +x /usr/local/bin/patch-host"));
+    }
+    failed_command_stops_the_roll(cluster);
+    reboots_survive_a_kill_and_a_lost_connection(cluster);
+
+    let seen = load.finish();
+    assert_eq!(seen.failures, [""; 0]);
+    seen.assert_linearizable();
+    run(cluster, "cluster status", 0);
+}
+
+fn dry_run_asks_the_first_node(cluster: &mut HostsCluster) {
+    for (text, exit, expected) in [
+        ("hint-age = \"2h\"", 0, "max-value-size: 2KiB -> (default)"),
+        ("hint-age = \"soon\"", 13, "a1 rejects"),
+        ("hint_age = \"2h\"", 13, "node.toml:1:1: hint_age"),
+    ] {
+        std::fs::write(cluster.file("node.toml"), text).expect("written");
+        let preview = run(cluster, "rolling-restart -f three.yaml --dry-run --config node.toml", exit);
+        assert!(preview.contains(expected));
+    }
+}
+
+fn settings_arrive_after_an_abandoned_and_a_killed_roll(cluster: &mut HostsCluster) {
+    let kill_up_at = |cluster: &mut HostsCluster, event: &str| {
+        let up = start(cluster, &format!("{UP} -o jsonl"));
+        run_firmware(cluster, |_| up.output().contains(event));
+    };
+    write_spec(cluster, "{max-value-size: 64KiB}");
+    kill_up_at(cluster, r#""event":"finished""#);
+    run(cluster, "rolling-restart --abandon", 0);
+
+    // This writes the new settings to the files of all hosts, whose nodes still run with the old ones.
+    run(cluster, "cluster up", 0);
+    assert_eq!(on_each(cluster, "grep -c 64KiB /etc/kvstore/kvnode.toml"), ["1"; 3]);
+    assert_large_values_are_accepted(cluster, [true, false, false]);
+    assert!(run(cluster, "cluster plan -f three.yaml", 10).contains("restart  b1, c1, one at a time"));
+
+    let first = cluster.host("a1").run(SHOW_PROCESS);
+    kill_up_at(cluster, r#""gate":"drain""#);
+    run(cluster, UP, 0);
+    assert_large_values_are_accepted(cluster, [true; 3]);
+    assert_eq!(cluster.host("a1").run(SHOW_PROCESS), first);
+    assert_eq!(HostsOperator::new(cluster).json(UP)["changed"], json!(false));
+}
+
+fn one_node_stops_and_starts(cluster: &mut HostsCluster) {
+    run(cluster, "node stop b1", 0);
+    run(cluster, "node stop c1", 13);
+    assert_eq!(on_each(cluster, "systemctl is-active kvnode || true"), ["active", "inactive", "active"]);
+    run(cluster, "node start b1", 0);
+}
+
+/// kvctl is killed before the command fails, so the resumed roll finds a new process that proves nothing.
+fn failed_command_stops_the_roll(cluster: &mut HostsCluster) {
+    let boots = on_each(cluster, BOOT_ID);
+    cluster.host("a1").run("touch /var/tmp/hold /var/tmp/broken");
+    let roll = start(cluster, "rolling-restart --dwell 0s --reboot --exec patch-host");
+    run_firmware(cluster, |cluster| cluster.host("a1").run(COUNT_RUNS) == "1");
+    drop(roll);
+    cluster.host("a1").run("rm /var/tmp/hold");
+
+    let reported = run(cluster, "rolling-restart --resume --dwell 0s", 14);
+    assert!(reported.contains("exit status 100") && reported.contains("Unable to locate package libfoo"));
+    assert_eq!(on_each(cluster, COUNT_RUNS), ["1", "0", "0"]);
+    assert_eq!(on_each(cluster, BOOT_ID), boots);
+    assert!(run(cluster, "cluster status", 0).contains("0 of 3 nodes are done"));
+    cluster.host("a1").run("rm /var/tmp/broken /var/tmp/runs");
+}
+
+/// Continues the roll that has failed.
+fn reboots_survive_a_kill_and_a_lost_connection(cluster: &mut HostsCluster) {
+    let boots = on_each(cluster, BOOT_ID);
+    cluster.host("b1").run("touch /var/tmp/hold");
+    let roll = start(cluster, "rolling-restart --resume --dwell 0s");
+    run_firmware(cluster, |cluster| cluster.host("b1").run(COUNT_RUNS) == "1");
+    cluster.host("b1").run("pkill -KILL -f 'sshd: keeper' || true");
+    drop(roll);
+
+    // Neither a resumed roll that times out nor needrestart may end the command or run it again.
+    let reported = run(cluster, "rolling-restart --resume --dwell 0s --timeout 5s", 12);
+    assert!(reported.contains("the patch may still be running"));
+    cluster
+        .host("b1")
+        .run("! systemctl restart kvstore-patch && systemctl is-active kvstore-patch && rm /var/tmp/hold");
+    run(cluster, "rolling-restart --resume --dwell 0s", 0);
+
+    assert_eq!(on_each(cluster, COUNT_RUNS), ["1"; 3]);
+    let rebooted = on_each(cluster, BOOT_ID);
+    assert!(rebooted.iter().zip(&boots).all(|(after, before)| after != before), "{boots:?} {rebooted:?}");
+
+    // A command alone reboots nothing, and systemd does not expand it.
+    run(cluster, "rolling-restart --node c1 --dwell 0s --exec X=%n;echo${IFS}$X>/var/tmp/text", 0);
+    assert_eq!(cluster.host("c1").run("cat /var/tmp/text"), "%n");
+    assert_eq!(on_each(cluster, BOOT_ID), rebooted);
+}
