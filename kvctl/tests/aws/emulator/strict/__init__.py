@@ -5,7 +5,7 @@ import json
 from . import answers, balancers, consoles, groups, identities, lean, machines, network, parameters, requests, sessions, stand_ins
 from . import addresses, certificates, endpoints, failures, launches, sharing
 from . import buckets, objects
-from . import alerts, neighbours, organisation, propagation, volumes
+from . import alerts, neighbours, propagation, volumes
 from .authorization import enforce
 from .core import STATE, install_service
 
@@ -29,7 +29,6 @@ def install() -> None:
     buckets.install()
     objects.install()
     alerts.install()
-    organisation.install()
     volumes.install()
     for service, response in (
         ("acm", AWSCertificateManagerResponse),

@@ -17,22 +17,21 @@ ADMINISTRATOR = "administrator"
 TAGGED_AT_CREATION = {"RunInstances": ("instance", "volume"), "CreateVolume": ("volume",)}
 
 
-def install() -> None:
-    """Adds Block Public Access, which moto lacks. Call it before the actions are wrapped."""
-
-    def describe_options(_response: object) -> ActionResult:
-        return ActionResult({"VpcBlockPublicAccessOptions": _block_state()})
-
-    EC2Response.describe_vpc_block_public_access_options = describe_options  # type: ignore[attr-defined]
-    VPC.block_public_access_states = property(lambda vpc: _block_state(vpc.id))  # type: ignore[attr-defined]
-    Subnet.block_public_access_states = property(  # type: ignore[attr-defined]
-        lambda subnet: _block_state(subnet.id, subnet.vpc_id)
-    )
-
-
 def _block_state(*ids: str) -> dict[str, str]:
     is_excluded = any(one in STATE.settings.public_access_exclusions for one in ids)
     return {"InternetGatewayBlockMode": "off" if is_excluded else STATE.settings.block_public_access}
+
+
+def _describe_block_options(_response: object) -> ActionResult:
+    return ActionResult({"VpcBlockPublicAccessOptions": _block_state()})
+
+
+# moto lacks Block Public Access. These are added on import, so that a program that embeds the launcher can replace them.
+EC2Response.describe_vpc_block_public_access_options = _describe_block_options  # type: ignore[attr-defined]
+VPC.block_public_access_states = property(lambda vpc: _block_state(vpc.id))  # type: ignore[attr-defined]
+Subnet.block_public_access_states = property(  # type: ignore[attr-defined]
+    lambda subnet: _block_state(subnet.id, subnet.vpc_id)
+)
 
 
 def require_tags(call: Call) -> None:
