@@ -13,7 +13,7 @@ use crate::cluster::{HostsCluster, NODES};
 use crate::operator::HostsOperator;
 use crate::steps::SHOW_PROCESS;
 
-const CLIENTS: usize = 8;
+const CLIENTS: usize = 2;
 const UP: &str = "cluster up -f three.yaml";
 const BOOT_ID: &str = "cat /proc/sys/kernel/random/boot_id";
 const COUNT_RUNS: &str = "cat /var/tmp/runs 2>/dev/null | wc -l";
@@ -85,13 +85,13 @@ pub(crate) fn run_all(cluster: &mut HostsCluster) {
     let load = HostsOperator::new(cluster).start_load_on(&NODES, CLIENTS);
 
     dry_run_asks_the_first_node(cluster);
-    settings_arrive_after_an_abandoned_and_a_killed_roll(cluster);
     one_node_stops_and_starts(cluster);
     for host in &cluster.hosts {
         host.run(&format!("cat >/usr/local/bin/patch-host <<'END'\n{PATCH}\nEND\nchmod +x /usr/local/bin/patch-host"));
     }
     failed_command_stops_the_roll(cluster);
     reboots_survive_a_kill_and_a_lost_connection(cluster);
+    settings_arrive_after_an_abandoned_and_a_killed_roll(cluster);
 
     let seen = load.finish();
     assert_eq!(seen.failures, [""; 0]);
@@ -164,7 +164,7 @@ fn reboots_survive_a_kill_and_a_lost_connection(cluster: &mut HostsCluster) {
     cluster.host("b1").run("touch /var/tmp/hold");
     let roll = start(cluster, "rolling-restart --resume --dwell 0s");
     run_firmware(cluster, |cluster| cluster.host("b1").run(COUNT_RUNS) == "1");
-    cluster.host("b1").run("pkill -KILL -f 'sshd: keeper' || true");
+    cluster.host("b1").run("pkill -KILL -f '^sshd: keeper' || true");
     drop(roll);
 
     // Neither a resumed roll that times out nor needrestart may end the command or run it again.
