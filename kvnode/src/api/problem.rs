@@ -270,6 +270,9 @@ fn failure_detail(failed: &FailedOperation, required: usize, received: usize) ->
         FailureKind::Overloaded if required == 0 => {
             Cow::Borrowed("the replica that coordinates this key has more work than it can finish in time")
         }
+        FailureKind::Deadline if required == 0 => {
+            Cow::Borrowed("the replicas did not finish the request in time; they are slow, or busy with other requests")
+        }
         _ => {
             let total = failed.replicas_total;
             let of_partition =

@@ -32,9 +32,9 @@ pub(super) fn unreachable_replicas(route: &KeyRoute, applied: Applied) -> Failed
     with_context(route, OperationFailure { kind, may_be_applied: applied == Applied::Maybe, required: 1, received: 0 })
 }
 
+/// Returns a timeout during which this node counted no responses, such as one in a queue or at another coordinator.
 pub(super) fn timed_out(route: &KeyRoute, applied: Applied) -> FailedOperation {
-    let kind = FailureKind::Deadline;
-    with_context(route, OperationFailure { kind, may_be_applied: applied == Applied::Maybe, required: 1, received: 0 })
+    from_kind(route, FailureKind::Deadline, applied)
 }
 
 pub(super) fn from_kind(route: &KeyRoute, kind: FailureKind, applied: Applied) -> FailedOperation {

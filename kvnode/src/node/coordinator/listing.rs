@@ -26,7 +26,7 @@ use protocol::record::{Content, Record};
 use protocol::register::replicas::{QuorumFailure, QuorumFailureKind};
 use protocol::ring::epoch::{RingEpoch, RingNode};
 
-use super::failure::no_ring;
+use super::failure::{Applied, no_ring, timed_out};
 pub(in crate::node) use super::scan_plan::ScanPlan;
 use super::state::Coordinator;
 use super::{request, scan_plan};
@@ -277,7 +277,7 @@ pub(in crate::node) async fn read_round(
         }
         if clock::monotonic_now() >= deadline {
             // The failure must name a partition, but a timeout concerns none in particular.
-            return Err(quorum_failure(coordinator, ring, PartitionId(0), consistency, QuorumFailureKind::Deadline));
+            return Err(timed_out(&coordinator.route_partition(Arc::clone(ring), PartitionId(0)), Applied::No));
         }
     }
 }
@@ -368,7 +368,7 @@ fn plan_scans(
     let candidates: Vec<_> = ring.nodes().iter().map(candidate).collect();
     let grouped = coordinator.replica.scans.replica_sets.for_ring(ring);
     scan_plan::plan(ring.nodes(), &candidates, &grouped, consistency.required(ring.replica_count()))
-        .map_err(|partition| quorum_failure(coordinator, ring, partition, consistency, QuorumFailureKind::Unreachable))
+        .map_err(|partition| quorum_failure(coordinator, ring, partition, consistency))
 }
 
 fn quorum_failure(
@@ -376,8 +376,8 @@ fn quorum_failure(
     ring: &Arc<RingEpoch>,
     partition: PartitionId,
     consistency: Consistency,
-    kind: QuorumFailureKind,
 ) -> FailedOperation {
+    let kind = QuorumFailureKind::Unreachable;
     let route = coordinator.route_partition(Arc::clone(ring), partition);
     let required = consistency.required(route.participants().copies());
     request::to_operation_error(&route, QuorumFailure { kind, may_be_applied: false, required, received: 0 })

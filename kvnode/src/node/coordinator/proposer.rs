@@ -241,9 +241,7 @@ impl Proposer {
         loop {
             step = match step {
                 CasStep::Done(outcome) => return self.finish(cas, outcome),
-                _ if clock::monotonic_now() >= self.options.deadline => {
-                    return Err(failure::timed_out(&self.route, Applied::maybe_if(cas.may_be_applied())));
-                }
+                _ if clock::monotonic_now() >= self.options.deadline => return Err(self.timeout_failure(cas)),
                 CasStep::Read => self.read(cas).await,
                 CasStep::Prepare(ballot) => self.prepare(cas, ballot).await,
                 CasStep::Accept(ballot, proposal) => self.accept(cas, ballot, proposal).await,
@@ -265,6 +263,15 @@ impl Proposer {
                     cas.retry()
                 }
             };
+        }
+    }
+
+    /// Returns the failure at the deadline. It counts responses only if a step was waiting for them.
+    fn timeout_failure(&mut self, cas: &Cas) -> FailedOperation {
+        let applied = Applied::maybe_if(cas.may_be_applied());
+        match self.last_failure.take() {
+            Some(failed) if failed.failure.kind == FailureKind::Deadline => failure::with_outcome(failed, applied),
+            _ => failure::timed_out(&self.route, applied),
         }
     }
 
