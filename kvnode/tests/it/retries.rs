@@ -210,6 +210,7 @@ async fn results_of_a_busy_key_move_to_its_new_replicas() {
     cluster.start_all();
     let (old, new) = (cluster.client(0), cluster.client(3));
     // More results than the key stores, and than the outcomes that its votes list.
+    let began = clock::monotonic_now();
     let mut etags = Vec::new();
     for number in 0..100 {
         etags.push(create_untimed(&old, &format!("early-{number}")).await.expect("absent"));
@@ -223,7 +224,10 @@ async fn results_of_a_busy_key_move_to_its_new_replicas() {
     }
     await_stable_ring(&new).await;
     (0..3).for_each(|index| cluster.kill(index));
-    assert_eq!(create_untimed(&new, "early-0").await.as_ref(), Some(&etags[0]), "a retry gets its first result");
+    let retried = create_untimed(&new, "early-0").await;
+    let took = clock::monotonic_now() - began;
+    assert!(took < Duration::from_secs(60), "the machine is too slow: after {took:?} a retry may count as new");
+    assert_eq!(retried.as_ref(), Some(&etags[0]), "a retry gets its first result");
     assert_eq!(new.get(b"busy", Options::default()).await.expect("read"), None, "and is not applied again");
     assert!(create_untimed(&new, "late").await.is_some());
 }

@@ -128,7 +128,7 @@ pub(super) fn missing_results_condition(facts: &Facts, failures: &FailuresById) 
 
     let summary = format!("some writes with an idempotency key are refused through {names}");
     let cause = WorkFailures::RESULTS_MISSING.to_owned();
-    let action = "after a crash, wait 75 s; otherwise send version 7 UUIDs in Idempotency-Key, or lower the write rate";
+    let action = "after a crash, wait 70 s; otherwise send version 7 UUIDs in Idempotency-Key, or lower the write rate";
     Some(facts.warning(ConditionKind::Other, None, (summary, cause), advice(action, &[])))
 }
 

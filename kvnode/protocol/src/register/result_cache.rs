@@ -2,16 +2,21 @@
 //!
 //! The cache is bounded and does not survive a crash. It therefore reports which entry numbers it covers: a proposer
 //! combines the caches of the replicas, and relies on them only as far as together they leave no gap. A node that
-//! copies the votes on a key gets its cached results too.
+//! copies the votes on a key gets its cached results too. Of the results that overflow it, `dropped` keeps the slots.
 //!
 //! A *lineage* is the id of one key's history, and a *serial* is an entry's number in it. The *mark* of a range of
 //! serials is the highest issue time before it. A *generation* holds the entries of one period, which expire together.
+
+mod dropped;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _};
 
+#[doc(hidden)]
+pub use self::dropped::DroppedResults;
+use self::dropped::DroppedSlots;
 use super::acceptor::Proposal;
 use super::history::{EvictedResults, HistoryEntry, UpdateHistory, lineage_of};
 
@@ -51,6 +56,15 @@ pub struct CachedResults {
     /// For the start of each covered range: its number, and the highest issue time up to that number.
     #[doc(hidden)]
     pub marks: Vec<(u64, u32)>,
+    /// Further ranges, which are covered for only some of the requested slots. They are not sent to peers.
+    #[doc(hidden)]
+    pub dropped: DroppedResults,
+}
+
+/// Whether sorted ranges include every serial in `(from, to]`.
+fn ranges_cover(ranges: &[(u64, u64)], (from, to): (u64, u64)) -> bool {
+    let extend = |reached: u64, range: &(u64, u64)| if range.0 <= reached { reached.max(range.1) } else { reached };
+    ranges.iter().fold(from, extend) >= to
 }
 
 impl CachedResults {
@@ -60,13 +74,24 @@ impl CachedResults {
         self.covered.sort_unstable();
         self.entries.extend(other.entries);
         self.marks.extend(other.marks);
+        self.dropped.covered.extend(other.dropped.covered);
+        self.dropped.slots.extend(other.dropped.slots);
     }
 
     /// Whether every serial in `(from, to]` is covered.
     #[must_use]
-    pub fn covers(&self, (from, to): (u64, u64)) -> bool {
-        let extend = |reached: u64, range: &(u64, u64)| if range.0 <= reached { reached.max(range.1) } else { reached };
-        self.covered.iter().fold(from, extend) >= to
+    pub fn covers(&self, range: (u64, u64)) -> bool {
+        ranges_cover(&self.covered, range)
+    }
+
+    /// Whether a result of this requested slot would have been found, if its serial is in `(from, to]`.
+    pub(super) fn covers_slot(&self, slot: u128, range: (u64, u64)) -> bool {
+        if self.dropped.covered.is_empty() || self.dropped.slots.contains(&slot) {
+            return self.covers(range);
+        }
+        let mut ranges = [self.covered.as_slice(), &self.dropped.covered].concat();
+        ranges.sort_unstable();
+        ranges_cover(&ranges, range)
     }
 
     pub(super) fn find(&self, slot: u128) -> Option<&HistoryEntry> {
@@ -78,6 +103,7 @@ impl CachedResults {
 #[derive(Debug, Default)]
 pub struct RecentResults {
     generations: VecDeque<CacheGeneration>,
+    dropped: DroppedSlots,
 }
 
 #[derive(Debug, Default)]
@@ -148,13 +174,21 @@ impl RecentResults {
     /// Drops expired generations, and starts a new one if the last is too old or full.
     fn rotate_generations(&mut self, now: Duration) {
         self.generations.retain(|generation| now < generation.began + CACHE_RETENTION);
+        self.dropped.remove_expired(now);
+
         let is_closed =
             |last: &CacheGeneration| now >= last.began + GENERATION_DURATION || last.size >= GENERATION_ENTRIES;
         if self.generations.back().is_none_or(is_closed) {
             self.generations.push_back(CacheGeneration { began: now, ..CacheGeneration::default() });
         }
         if self.generations.len() > MAX_GENERATIONS {
-            self.generations.pop_front();
+            self.drop_oldest_generation();
+        }
+    }
+
+    fn drop_oldest_generation(&mut self) {
+        if let Some(oldest) = self.generations.pop_front() {
+            self.dropped.add(&oldest);
         }
     }
 
@@ -205,6 +239,19 @@ impl RecentResults {
     /// Looks up idempotency keys in this node's cache.
     #[must_use]
     pub fn recall(&self, query: &ResultQuery) -> CachedResults {
+        let mut recalled = self.recall_from_generations(query);
+
+        let dropped = self.dropped.recall(query);
+        if dropped.slots.is_empty() {
+            // The dropped results would have added no entry, so a peer of any release can rely on their ranges too.
+            recalled.merge(CachedResults { covered: dropped.covered, ..CachedResults::default() });
+        } else {
+            recalled.dropped = dropped;
+        }
+        recalled
+    }
+
+    fn recall_from_generations(&self, query: &ResultQuery) -> CachedResults {
         let mut recalled = CachedResults::default();
         for generation in &self.generations {
             let Some(ranges) = generation.covered.get(&query.lineage) else { continue };
@@ -213,6 +260,7 @@ impl RecentResults {
                 covered: ranges.iter().map(|range| (range.from, range.to)).collect(),
                 entries: entries.copied().collect(),
                 marks: ranges.iter().filter_map(|range| Some((range.from, range.mark?))).collect(),
+                dropped: DroppedResults::default(),
             });
         }
         recalled
@@ -223,7 +271,7 @@ impl RecentResults {
     #[must_use]
     pub fn coverage(&self, proposal: &Proposal) -> CachedResults {
         let Some(lineage) = lineage_of(proposal) else { return CachedResults::default() };
-        self.recall(&ResultQuery { lineage, range: (0, 0), slots: Vec::new() })
+        self.recall_from_generations(&ResultQuery { lineage, range: (0, 0), slots: Vec::new() })
     }
 
     /// Returns the cached results of the key with this proposal, for a node that becomes its replica.
@@ -291,7 +339,7 @@ impl RecentResults {
             }
             generations.push_back(generation);
         }
-        Some(Self { generations })
+        Some(Self { generations, dropped: DroppedSlots::default() })
     }
 }
 
@@ -362,11 +410,11 @@ mod tests {
     }
 
     #[test]
-    fn high_rate_overflows_the_cache_but_spares_recent_issue_times() {
-        let below_limit = reach_under_load(1, 140, 50);
-        assert!(below_limit.without_issue_time > 76 && below_limit.with_issue_time > 50, "{below_limit:?}");
-        let above_limit = reach_under_load(1, 200, 50);
-        assert!(above_limit.without_issue_time <= 60 && above_limit.with_issue_time > 50, "{above_limit:?}");
+    fn overflowing_cache_still_recognizes_new_requests() {
+        let one_key = reach_under_load(1, 200, 50);
+        assert!(one_key.without_issue_time > 76 && one_key.with_issue_time > 50, "{one_key:?}");
+        let many_keys = reach_under_load(3000, 2, 1);
+        assert!(many_keys.without_issue_time > 76, "{many_keys:?}");
     }
 
     proptest::proptest! {
@@ -385,6 +433,39 @@ mod tests {
                 assert!(cached.marks.iter().all(|(serial, mark)| *serial == u64::from(*mark)));
                 for serial in 1..=90 {
                     assert_eq!(cached.covers((serial - 1, serial)), cached.find(serial.into()).is_some());
+                }
+            }
+        }
+
+        #[test]
+        fn dropped_result_never_looks_new_and_hinders_no_other_slot(
+            reports in proptest::collection::vec((0..2u64, 0..60u64, 1..30u64, 0..25u64, 0..3u8), 1..20),
+        ) {
+            const NEW_SLOT: u128 = 1000;
+            let mut overflowing = RecentResults::default();
+            let mut learned = Vec::new();
+            let mut now = Duration::ZERO;
+            for (key, from, count, pause, drops) in reports {
+                now += Duration::from_secs(pause);
+                let lineage = key << 32;
+                overflowing.learn(&results(lineage, from, from + count), now);
+                (0..drops).for_each(|_| overflowing.drop_oldest_generation());
+                learned.push((lineage, (from, from + count), now));
+
+                for serial in 1..=90 {
+                    let range = (serial - 1, serial);
+                    let slot = u128::from(serial);
+                    let cached = overflowing.recall(&ResultQuery { lineage, range, slots: vec![slot, NEW_SLOT] });
+                    let may_look_new = cached.covers(range) || cached.covers_slot(slot, range);
+                    assert!(!may_look_new || cached.find(slot).is_some());
+
+                    let mut reports = learned.iter().filter(|it| it.0 == lineage && ranges_cover(&[it.1], range));
+                    let age = reports.next().map(|(_, _, at)| now - *at);
+                    let is_covered = cached.covers_slot(NEW_SLOT, range);
+                    match age {
+                        None => assert!(!is_covered),
+                        Some(age) => assert!(is_covered || age >= CACHE_RETENTION - GENERATION_DURATION),
+                    }
                 }
             }
         }

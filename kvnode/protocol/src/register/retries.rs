@@ -140,7 +140,14 @@ impl KnownResults<'_> {
     /// Whether an attempt within the last [`RETRY_WINDOW_SECONDS`] would have been found.
     pub(super) fn covers_window(&self, name: UpdateId) -> bool {
         self.history.find(name.slot).is_some()
-            || self.history.recently_evicted().is_none_or(|range| self.recalled.covers(range))
+            || self.history.recently_evicted().is_none_or(|range| self.recalled.covers_slot(name.slot, range))
+    }
+
+    /// Whether all results that are neither stored nor cached have left the retry window. This can hold up to a span
+    /// earlier than [`Self::covers_window`], because later results extend the span of the lost ones.
+    pub(super) fn has_only_old_gaps(&self, now: u32) -> bool {
+        let latest_missing = self.mark().max(self.history.untimed_until);
+        latest_missing.saturating_add(RETRY_WINDOW_SECONDS + 1) < now
     }
 
     /// Whether more cached results could change what happens to a request.

@@ -25,7 +25,7 @@ use crate::update_history::COUNTER_KEY;
 /// A request that begins this long after the last fault must succeed.
 const RECOVERY_BOUND: Duration = Duration::from_secs(25);
 /// For how long the manual allows `forgotten` after all replicas have crashed.
-const FORGOTTEN_AFTER_CRASH: Duration = Duration::from_secs(75);
+const FORGOTTEN_AFTER_CRASH: Duration = Duration::from_secs(70);
 
 /// The headers that identify a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -203,7 +203,7 @@ fn decode_result_query(reader: &mut Reader) -> Result<ResultQuery, Malformed> {
 }
 
 fn put_cached_results(out: &mut BytesMut, cached: &CachedResults) -> Result<(), TooLarge> {
-    let CachedResults { covered: serial_ranges, entries, marks: issue_times } = cached;
+    let CachedResults { covered: serial_ranges, entries, marks: issue_times, dropped: _ } = cached;
     out.put_u8(if issue_times.is_empty() { RECALLED } else { MARKED_RECALLED });
     put_count(out, serial_ranges.len())?;
     for range in serial_ranges {
@@ -230,7 +230,7 @@ fn decode_cached_results(reader: &mut Reader, tag: u8) -> Result<CachedResults, 
     let decode_serial_and_time = |reader: &mut Reader| Ok((reader.u64(what)?, reader.u32(what)?));
     let issue_times =
         if tag == MARKED_RECALLED { decode_list(reader, MARK_BYTES, decode_serial_and_time)? } else { Vec::new() };
-    Ok(CachedResults { covered: serial_ranges, entries, marks: issue_times })
+    Ok(CachedResults { covered: serial_ranges, entries, marks: issue_times, ..CachedResults::default() })
 }
 
 fn put_queued_write(out: &mut BytesMut, work: &QueuedWrite) -> Result<(), TooLarge> {
@@ -409,7 +409,7 @@ mod tests {
             UpdateMessage::Done(verdict, vec!["a1".parse().expect("a name")]),
             UpdateMessage::Learn(EvictedResults { lineage: 8, covers: (1, 3), entries: entries.clone(), mark: None }),
             UpdateMessage::Recall(ResultQuery { lineage: 8, range: (1, 3), slots: vec![1] }),
-            UpdateMessage::Recalled(CachedResults { covered: vec![(1, 3)], entries, marks: Vec::new() }),
+            UpdateMessage::Recalled(CachedResults { covered: vec![(1, 3)], entries, ..CachedResults::default() }),
             run(UpdateEffect::Write(Content::Value(Value { bytes: "v".into(), content_type: None, expires_at: None }))),
             run(UpdateEffect::Write(Content::Tombstone)),
         ]

@@ -82,7 +82,14 @@ impl UpdateBatch {
 
     /// Returns the stored result of the update at this position, or an unknown result if it may have had one. Returns
     /// `None` if the update is new and must be applied.
-    fn earlier_result(&self, position: usize, name: UpdateId, known: &KnownResults<'_>) -> Option<UpdateResult> {
+    fn earlier_result(
+        &self,
+        position: usize,
+        name: UpdateId,
+        known: &KnownResults<'_>,
+        confirmed_seconds: Option<u32>,
+    ) -> Option<UpdateResult> {
+        let has_only_old_gaps = || confirmed_seconds.is_some_and(|now| known.has_only_old_gaps(now));
         // An attempt that gave the update the result `Forgotten` left it out of its proposal.
         let was_proposed =
             || self.attempts.iter().any(|(_, verdicts)| verdicts[position].ending != UpdateStatus::Forgotten);
@@ -91,6 +98,8 @@ impl UpdateBatch {
             Lookup::New => None,
             // Without a reliable issue time, an update is new if no result within the retry window is missing.
             Lookup::NewSinceArrival { .. } | Lookup::Untimed if known.covers_window(name) => None,
+            // The clocks of both the entry node and this one must have left the missing results behind.
+            Lookup::NewSinceArrival { lacks_recent_results: false } if has_only_old_gaps() => None,
             Lookup::NewSinceArrival { .. } | Lookup::Untimed => Some(UpdateResult::RESULTS_MISSING),
             // Results issued up to `mark` may be gone. If this proposer never proposed the update, it returns `mark` so
             // that the sender learns which issue time would count as new.
@@ -143,7 +152,7 @@ impl UpdateBatch {
             let earlier_verdict = match last_in_slot {
                 Some(&decided) => self.result_within_batch((name, position), decided, &verdicts),
                 None if known.is_reused(name, fingerprint, confirmed_seconds) => Some(UpdateResult::KEY_REUSED),
-                None => self.earlier_result(position, name, known),
+                None => self.earlier_result(position, name, known, confirmed_seconds),
             };
 
             if let Some(verdict) = earlier_verdict {

@@ -1,16 +1,19 @@
 //! Busy keys take new writes again when a fault ends, and errors and health name the cause while they do not.
 
-use kvnode_api::types::Verdict;
+use std::rc::Rc;
+
+use kvnode_api::types::{Problem, Verdict};
 use kvsim_daemon::Safeguard;
+use kvsim_world::{net, time};
 
 use super::safeguards::check_refuted;
 use super::*;
 use crate::health::fetch_health;
 use crate::http::{SimRequest, SimResponse};
 use crate::new_writes::KeyForm;
-use crate::nodes;
 use crate::run::{Sim, sleep_millis};
 use crate::scale::cluster::{ClusterSize, LargeCluster};
+use crate::{faults, nodes};
 
 /// The proposals of a1 are chosen, but only after their requests have timed out.
 fn two_slow_disks() -> Plan {
@@ -44,18 +47,80 @@ fn assert_forgotten(response: &SimResponse) {
     assert!(!response.is_not_applied());
 }
 
-/// Runs a scenario after all nodes have crashed with the results that a key had evicted.
-fn after_lost_results(scenario: impl AsyncFnOnce(&Sim) + 'static) {
+fn on_three_nodes(scenario: impl AsyncFnOnce(&Rc<Sim>) + 'static) {
     let prepared = async move |cluster: &LargeCluster| {
         cluster.await_healthy().await?;
-        put_many(&cluster.sim, 100).await;
-        cluster.members().for_each(|node| cluster.sim.nodes.get(node).kill());
-        cluster.members().for_each(|node| nodes::start(&cluster.sim, node));
-        sleep_millis(5000).await;
         scenario(&cluster.sim).await;
         Ok(())
     };
     LargeCluster::run(ClusterSize { nodes: 3, partitions: 4 }, 1, prepared).expect("a healthy cluster");
+}
+
+async fn crash(sim: &Rc<Sim>, victims: &[usize]) {
+    victims.iter().for_each(|node| sim.nodes.get(*node).kill());
+    net::heal();
+    victims.iter().for_each(|node| nodes::start(sim, *node));
+    sleep_millis(5000).await;
+}
+
+/// Runs a scenario after all nodes have crashed with the results that a key had evicted.
+fn after_lost_results(scenario: impl AsyncFnOnce(&Sim) + 'static) {
+    on_three_nodes(async move |sim: &Rc<Sim>| {
+        put_many(sim, 100).await;
+        crash(sim, &[A1, B1, C1]).await;
+        scenario(sim).await;
+    });
+}
+
+#[test]
+fn results_that_only_the_crashed_replicas_had_are_missed_for_one_retry_window() {
+    // The lost results fall into different parts of a span.
+    for delay_millis in [0, 5000, 10_000] {
+        on_three_nodes(async move |sim: &Rc<Sim>| {
+            sleep_millis(delay_millis).await;
+            faults::isolate(sim, C1);
+            let first = put().header("idempotency-key", "first");
+            assert_eq!(send(sim, KeyForm::None, first.clone()).await.status, 201);
+            put_many(sim, 100).await;
+            let window_end = time::now() + Duration::from_secs(60);
+            crash(sim, &[A1, B1]).await;
+
+            while time::now() + Duration::from_secs(5) < window_end {
+                assert_forgotten(&send(sim, KeyForm::None, first.clone()).await);
+                for _ in 0..20 {
+                    assert_eq!(send(sim, KeyForm::TimedUuid, put()).await.status, 204);
+                }
+                sleep_millis(1000).await;
+            }
+            time::sleep(window_end + Duration::from_secs(2) - time::now()).await;
+            assert_eq!(send(sim, KeyForm::RandomUuid, put()).await.status, 204);
+        });
+    }
+}
+
+#[test]
+fn timeouts_count_only_responses_that_were_awaited() {
+    on_three_nodes(async |sim: &Rc<Sim>| {
+        let increment = SimRequest::new("POST /v1/kv/key?op=increment");
+        let mut counted = 0;
+        for request in [put().header("if-none-match", "*"), put(), increment] {
+            for node in [A1, B1, C1] {
+                [B1, C1].iter().for_each(|slow| sim.nodes.get(*slow).set_disk_fault(Fault::SlowSyncs(2500)));
+                let response = KeyForm::TimedUuid.add_to(sim, request.clone()).send(sim, node).await;
+                let problem: Problem = response.ok().and_then(|response| response.json()).expect("a problem");
+                assert!(problem.kind.ends_with("deadline"), "{problem:?}");
+                match problem.required {
+                    Some(required) => assert_eq!((required, problem.received), (2, Some(1)), "{problem:?}"),
+                    None => assert!(problem.detail.contains("they are slow"), "{problem:?}"),
+                }
+                counted += usize::from(problem.required.is_some());
+
+                [B1, C1].iter().for_each(|slow| sim.nodes.get(*slow).set_disk_fault(Fault::None));
+                sleep_millis(10_000).await;
+            }
+        }
+        assert!((1..9).contains(&counted), "{counted} timeouts counted responses");
+    });
 }
 
 #[test]

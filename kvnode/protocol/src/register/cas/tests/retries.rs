@@ -3,12 +3,15 @@
 //! Each rule has a schedule that applies a request twice, or after its refusal, exactly if the rule is disabled.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use super::super::{CasCondition, CasOutcome, CasWrite, PriorAttempt};
 use super::single_replica::{SingleReplica, increment};
 use crate::id::EpochNumber;
 use crate::record::Content;
 use crate::register::acceptor::{Acceptor, OperationId};
+use crate::register::fingerprint::RequestDigest;
+use crate::register::history::{EvictedResults, HistoryEntry};
 use crate::register::result_cache::RecentResults;
 use crate::register::retries::{IssueTime, Issuer, RetryRule};
 use crate::register::update::{AtomicUpdate, UpdateId, UpdateResult, UpdateStatus};
@@ -159,4 +162,59 @@ fn write_without_issue_time_is_unknown_for_a_minute_after_the_cache_is_lost() {
             == CasOutcome::Forgotten
     });
     assert_eq!(is_unknown, [true, false]);
+}
+
+fn untimed_increment(slot: u128, arrival: u32) -> AtomicUpdate {
+    AtomicUpdate { issued: Some(IssueTime { seconds: arrival, issuer: Issuer::Arrival }), ..increment(slot, 0) }
+}
+
+#[test]
+fn update_without_issue_time_is_new_exactly_when_both_clocks_have_passed_the_lost_results() {
+    for lost_at in NOW..NOW + 15 {
+        for (arrival, proposal) in [(61, 61), (61, 62), (62, 61), (62, 62)] {
+            let mut replica = SingleReplica { now: micros(lost_at), ..replica() };
+            add_many(&mut replica, 0..80, lost_at);
+            replica.memory = RecentResults::default();
+            // Later results share a span with the lost ones, unless a new period has begun.
+            replica.now = micros(lost_at + 7);
+            add_many(&mut replica, 100..180, lost_at + 7);
+
+            replica.now = micros(lost_at + proposal);
+            let results = replica.run([999, 100].map(|slot| untimed_increment(slot, lost_at + arrival)).to_vec());
+            let shares_span = lost_at / 15 == (lost_at + 7) / 15;
+            let is_new = proposal == 62 && (arrival == 62 || !shares_span);
+            assert_eq!(results[0].ending.is_applied(), is_new, "{lost_at} {arrival} {proposal}");
+            assert_eq!(results[1].number, 81, "a retry gets its cached result");
+        }
+    }
+}
+
+#[test]
+fn overflowing_cache_refuses_only_the_retries_of_its_dropped_results() {
+    let mut replica = replica();
+    for slot in 0..100 {
+        replica.run(vec![untimed_increment(slot, NOW)]);
+    }
+    let filler = |serial: u64| HistoryEntry {
+        name: UpdateId { slot: serial.into(), sequence: 0 },
+        serial,
+        seconds: NOW,
+        verdict: UpdateResult::KEY_REUSED,
+        digest: RequestDigest::UNKNOWN,
+    };
+    let entries = (1..=50_000).map(filler).collect();
+    let mut other_key = EvictedResults { lineage: 0, covers: (0, 50_000), entries, mark: Some(0) };
+    for lineage in 100..113 {
+        other_key.lineage = lineage << 32;
+        replica.memory.learn(&other_key, Duration::ZERO);
+    }
+
+    let results = replica.run([0, 500].map(|slot| untimed_increment(slot, NOW + 1)).to_vec());
+    assert_eq!((results[0], results[1].number), (UpdateResult::RESULTS_MISSING, 101));
+    assert!(add(&mut replica, 1, 0, NOW).new_from().is_some(), "a retry with an issue time is not applied either");
+
+    let issued = Some(IssueTime { seconds: NOW + 1, issuer: Issuer::Arrival });
+    let [retry, new] =
+        [2, 501].map(|id| replica.change(CasWrite { issued, ..delete(id, CasCondition::Present, Issuer::Arrival) }));
+    assert!(retry == CasOutcome::Forgotten && matches!(new, CasOutcome::Applied { .. }), "{retry:?} {new:?}");
 }
