@@ -54,6 +54,7 @@ fn add_node(list: &mut ResourceList<'_>, zone: &AwsZone, node: &AwsNode, shared_
         encrypted: true,
         kms_key: network.draft().kms_key.clone(),
         recorded_id: None,
+        is_restored: false,
     });
     let volume = list.add(name, network.name(&format!("vol-{name}")), spec, Vec::new());
 

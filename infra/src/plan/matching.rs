@@ -170,7 +170,7 @@ impl Matching {
         let best = match (candidates, &resource.spec) {
             ([only], _) => Some(*only),
             (several, Spec::Volume(volume)) => {
-                let identified = data_volume::identify(&resource.key.role, volume, owned, several);
+                let identified = data_volume::identify(&resource.key.role, volume.recorded_id.as_ref(), owned, several);
                 if identified.is_none() {
                     self.ambiguous.insert(desired_index, several.to_vec());
                 }

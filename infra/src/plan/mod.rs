@@ -34,6 +34,8 @@ use serde::{Deserialize, Serialize};
 pub use build::with_manager_tag;
 pub use comparison::{DuplicateResource, ExtraResource, MatchedResource, ResourceComparison};
 #[doc(hidden)]
+pub use data_volume::{DataVolumes, UnprovenVolume};
+#[doc(hidden)]
 pub use differences::{DifferenceState, ResourceDifference};
 pub(crate) use matching::is_default_group;
 pub use outage::Outage;

@@ -27,11 +27,15 @@ pub struct Volume {
     #[doc(hidden)]
     #[serde(skip)]
     pub recorded_id: Option<String>,
+    /// Whether an observed volume was made from a snapshot, which no engine does.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_restored: bool,
 }
 
 impl SpecModel for Volume {
     fn fields(&self) -> Vec<SpecField> {
-        let Self { zone, gib, volume_type, encrypted, kms_key, recorded_id: _ } = self;
+        let Self { zone, gib, volume_type, encrypted, kms_key, recorded_id: _, is_restored: _ } = self;
         vec![
             // Replacing a volume would lose data, so differences in immutable fields are only reported.
             report_only_field("zone", zone),

@@ -324,6 +324,7 @@ fn undesired_volumes_are_reported_and_kept() {
         encrypted: true,
         kms_key: None,
         recorded_id: None,
+        is_restored: false,
     };
     let old = add_owned(&mut world, Spec::Volume(volume.clone()), "z9");
     let second = add_owned(&mut world, Spec::Volume(volume), "a1");

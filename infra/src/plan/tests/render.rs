@@ -50,6 +50,7 @@ fn changes_risks_and_notes_are_reported() {
         encrypted: true,
         kms_key: None,
         recorded_id: None,
+        is_restored: false,
     };
     let _id = add_owned(&mut world, Spec::Volume(volume), "z9");
     for found in &mut world.observed.found {

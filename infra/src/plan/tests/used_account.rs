@@ -3,7 +3,7 @@
 use super::cloud_model::CloudModel;
 use super::{build_desired_resources, two_zone_spec};
 use crate::network::NetworkSpec;
-use crate::plan::{Blocker, Plan};
+use crate::plan::{Blocker, DataVolumes, Plan, StepAction};
 use crate::resource::{Kind, Reference, ResourceKey, Role, Spec, VolumeAttachment};
 
 const CANDIDATES: [&str; 3] = ["vol-1", "vol-2", "vol-3"];
@@ -77,6 +77,57 @@ fn only_an_attachment_or_the_record_chooses_among_volumes() {
                 let mut world = detached.clone();
                 attach(&mut world, "vol-2", node, device);
                 check_choice(&world, recorded, expected);
+            }
+        }
+    }
+}
+
+/// Returns the volumes of a1 that `down --delete-data`, `--replace-volume` and the node's removal each delete.
+fn deleted_volumes(world: &CloudModel, recorded: Option<&str>) -> [Vec<String>; 3] {
+    let recorded = recorded.map(|id| ("a1".to_owned(), id.to_owned())).into_iter().collect();
+    let observed = DataVolumes::of(&world.observed, &recorded).without_unproven(&world.observed);
+    let a1 = ["a1".parse().unwrap()];
+    let [_, replacement] = Plan::discarding(&[], &observed, &[], &a1);
+
+    [Plan::removal(&observed, false), replacement, Plan::remains(&observed, &a1)].map(|plan| {
+        let deleted = plan.steps.into_iter().filter_map(|step| match step.action {
+            StepAction::Delete { found } if CANDIDATES.contains(&found.id.as_str()) => Some(found.id),
+            _ => None,
+        });
+        deleted.collect()
+    })
+}
+
+#[test]
+fn only_a_volume_that_is_known_to_be_the_nodes_is_deleted() {
+    let complete = with_copies(CloudModel::of(&build_desired_resources(two_zone_spec())), "vol-3");
+    // vol-1 was created empty, and the others were restored from its snapshots.
+    for present in 0..8 {
+        let mut detached = complete.clone();
+        let mut existing = Vec::new();
+        for (bit, id) in CANDIDATES.into_iter().enumerate() {
+            let Spec::Volume(volume) = &mut detached.get_mut(Kind::Volume, id).spec else { panic!("{id}") };
+            volume.is_restored = id != "vol-1";
+            if present & (1 << bit) == 0 { detached.remove(Kind::Volume, id) } else { existing.push(id) }
+        }
+
+        let places = [("a1", "/dev/sdf"), ("a1", "/dev/sdg"), ("b1", "/dev/xvdf")];
+        let attachments = existing.iter().flat_map(|id| places.map(|(node, device)| Some((*id, node, device))));
+        for attachment in attachments.chain([None]) {
+            let mut world = detached.clone();
+            if let Some((id, node, device)) = attachment {
+                attach(&mut world, id, node, device);
+            }
+            for recorded in [None, Some("vol-1"), Some("vol-2"), Some("vol-deleted")] {
+                let expected = match (attachment, recorded) {
+                    (Some((id, "a1", "/dev/sdf")), _) => vec![id],
+                    (_, Some(id)) if existing.contains(&id) => vec![id],
+                    (_, None) if existing == ["vol-1"] => vec!["vol-1"],
+                    _ => Vec::new(),
+                };
+                for deleted in deleted_volumes(&world, recorded) {
+                    assert_eq!(deleted, expected, "{existing:?}, attached: {attachment:?}, recorded: {recorded:?}");
+                }
             }
         }
     }

@@ -32,6 +32,7 @@ fn read_volume<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource)
         encrypted: reader.flag_or(item, "encrypted", false),
         kms_key: item.values.get("kms_key_id").and_then(Value::as_str).filter(|key| !key.is_empty()).map(str::to_owned),
         recorded_id: None,
+        is_restored: false,
     };
     reader.add(item, Spec::Volume(spec));
 }

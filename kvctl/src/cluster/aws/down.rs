@@ -1,10 +1,9 @@
 //! `cluster down` in AWS, for both engines.
 //!
 //! [`take_down`] holds the order of operations: list, ask, delete, check that nothing is left. Only resources with the
-//! cluster's tag, or inside such a resource, are deleted. Volumes are kept without `--delete-data`, and a bucket with
-//! backups is always kept. A second call resumes.
+//! cluster's tag, or inside such a resource, are deleted. Volumes are kept without `--delete-data`. A bucket with
+//! backups, and a volume that may be somebody's copy, are always kept. A second call resumes.
 
-use infra::plan::Plan;
 use kvnode_runtime::clock;
 
 use super::account::failure::{self, CommandStage};
@@ -72,7 +71,7 @@ async fn take_down(
 
         // Once the instances are gone, no attachment shows which volumes are the nodes' own.
         transaction.lock().await?;
-        volumes::record(target, &Plan::between(&connected.desired, &removal.observed))?;
+        volumes::record_observed(target, &removal.observed)?;
     }
 
     let result = Box::pin(delete_resources(command, &engine, &proposal, removal, delete_data)).await;
@@ -91,7 +90,9 @@ async fn take_down(
 
     let remains = find_remains(command, &kept, &proposal, delete_data).await;
     let seconds = clock::monotonic_now().duration_since(began).as_secs_f64();
-    let summary = DownSummary { target, kept, deleted, remains, data_deleted: delete_data, calls, seconds };
+    // A volume that is left holds the cluster's data, whether it is a copy or the original.
+    let data_deleted = delete_data && kept.unproven_volumes.is_empty();
+    let summary = DownSummary { target, kept, deleted, remains, data_deleted, calls, seconds };
     proposal.print_report(session, summary)?;
     Ok(Exit::Ok)
 }
@@ -163,5 +164,6 @@ async fn find_remains(
     let keeps_bucket = !removal.kept_buckets.is_empty();
     let mut remains = Remains::find(command.transaction, &removal.observed, delete_data, keeps_bucket).await;
     remains.state_buckets.extend(proposal.state_bucket());
+    remains.left_volumes.clone_from(&removal.unproven_volumes);
     remains
 }

@@ -43,7 +43,8 @@ impl<'a> PendingChange<'a> {
     ) -> Result<Self, CommandError> {
         let mut resources = observe::plan(target, connected, CommandStage::Untouched).await?;
         review::review_cluster(session, target, connected, &resources.observed)?;
-        volumes::warn_of_exchanges(session, target, &resources.plan)?;
+        volumes::refuse_copies(target, &resources.observed, &options.replacements.volumes)?;
+        volumes::warn_of_exchanges(session, target, &resources.observed, &resources.plan)?;
 
         let observed = &resources.observed;
         let nodes = Box::pin(NodeChange::detect(session, target, connected, observed, &options.replacements)).await?;

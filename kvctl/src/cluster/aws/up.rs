@@ -114,6 +114,7 @@ async fn lock_and_record_intent(
     let AwsCommand { session, target, transaction } = command;
     transaction.lock().await?;
     lost_data::mark_if_new(target, &pending.resources.observed)?;
+    volumes::record_observed(target, &pending.resources.observed)?;
     volumes::record(target, &pending.resources.plan)?;
     pending.nodes.begin()?;
     target.save_state_before_change(session, &connected.caller, connected.engine)?;

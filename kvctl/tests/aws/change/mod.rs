@@ -9,6 +9,7 @@ pub(crate) mod repair;
 use serde_json::{Value, json};
 
 use self::cluster::{PLAN, RunningAwsCluster, UP};
+use crate::commands::used_account::{restore_copy, volume_exists};
 use crate::instances::{EmulatedInstance, bed_with_node_addresses, write_daemon_wrapper};
 use crate::proxy::FaultEffect::{KillAfter, KillBefore};
 
@@ -31,10 +32,13 @@ fn node_joins_ring_after_launch_and_leaves_before_termination() {
     cluster.kvctl(UP, 0);
     assert_eq!(cluster.ring(), "a1 a2 b1 c1");
 
+    let copy = restore_copy(bed.client(), bed.inventory().id("kvstore-dev-vol-a2"));
     cluster.write_spec("");
     cluster.up_killed_at(KillBefore, "DeregisterTargets|TerminateInstances");
     assert_eq!(cluster.ring(), "a1 b1 c1");
-    cluster.kvctl(UP, 0);
+    assert!(cluster.kvctl(UP, 0).stderr.contains(&format!("{copy} has the tags of a2")));
+    assert!(volume_exists(bed.client(), &copy));
+    bed.client().ec2("DeleteVolume", &[("VolumeId", &copy)]).xml();
     cluster.assert_converged("a1 b1 c1");
 }
 

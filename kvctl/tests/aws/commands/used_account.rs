@@ -1,6 +1,6 @@
 //! What others do to a running cluster: they restore snapshots, attach policies, add endpoints and deregister images.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::references::write_spec;
 use super::{assert_refusal, reject_rule};
@@ -11,7 +11,7 @@ const UP: &str = "cluster up -f cluster.yaml --yes";
 const ONE_NODE: &str = "zones: [us-east-1a]\nreplicas: 1\naccept_zone_outage: true\n";
 
 /// Restores a snapshot of a volume in us-east-1a with all its tags, and returns the id of the copy.
-fn restore_copy(client: EmulatorClient, volume: &str) -> String {
+pub(crate) fn restore_copy(client: EmulatorClient, volume: &str) -> String {
     let snapshot = client.ec2("CreateSnapshot", &[("VolumeId", volume)]).value("snapshotId");
     let request = [("SnapshotId", snapshot.as_str()), ("AvailabilityZone", "us-east-1a"), ("VolumeType", "gp3")];
     let copy = client.ec2("CreateVolume", &request).value("volumeId");
@@ -74,6 +74,47 @@ pub(crate) fn check_restored_copies(bed: &AwsTestBed, engine: &str, kvctl: impl 
 fn copy_of_a_volume_is_used_only_on_request() {
     let Some(bed) = AwsTestBed::start() else { return };
     check_restored_copies(&bed, "sdk", |line| bed.kvctl(line));
+}
+
+pub(crate) fn volume_exists(client: EmulatorClient, id: &str) -> bool {
+    client.ec2("DescribeVolumes", &[]).body.contains(id)
+}
+
+/// Checks that neither `--replace-volume` nor `down --delete-data` deletes a copy of a volume.
+pub(crate) fn check_copies_survive(bed: &AwsTestBed, engine: &str, kvctl: impl Fn(&str) -> KvctlRun) {
+    let client = bed.client();
+    write_spec(bed, ONE_NODE);
+    kvctl(&format!("{UP} --engine {engine}")).exits(0);
+    let original = attached_volume(client);
+    let untagged = restore_copy(client, &original);
+
+    let replace = format!("{UP} --replace-volume a1 --accept-risk --accept-outage");
+    bed.proxy.reset(Vec::new(), 0);
+    assert_refusal(bed, &kvctl(&replace), 13, &[&untagged, "remove the tag kvstore:role"]);
+    remove_tag(client, &untagged, "kvstore:role");
+    kvctl(&replace).exits(0);
+    let replacement = attached_volume(client);
+    assert!(replacement != untagged && !volume_exists(client, &original));
+
+    // Each `down` starts without local state, and the last finds no record in AWS either.
+    let copy = restore_copy(client, &replacement);
+    let down = "cluster down -f cluster.yaml --yes --delete-data";
+    assert!(kvctl(&format!("{down} --dry-run")).exits(10).stdout.contains(&format!("left      {copy} has the tags")));
+    for _ in 0..2 {
+        bed.delete_state();
+        let run = kvctl(&format!("{down} --engine {engine} -o json"));
+        let report: Value = serde_json::from_str(&run.exits(0).stdout).expect("a document");
+        assert_eq!(report["remains"]["left_volumes"], json!([{ "node": "a1", "id": copy }]), "{run}");
+        assert_eq!(report["data_deleted"], false, "{run}");
+        assert_eq!([&replacement, &untagged, &copy].map(|id| volume_exists(client, id)), [false, true, true]);
+    }
+    assert!(bed.kvctl("cluster plan -f cluster.yaml").stderr.contains(&format!("{copy} instead of an empty one")));
+}
+
+#[test]
+fn copy_of_a_volume_is_never_deleted() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    check_copies_survive(&bed, "sdk", |line| bed.kvctl(line));
 }
 
 #[test]

@@ -58,14 +58,18 @@ pub(crate) async fn observe(
     Ok(all)
 }
 
+/// EC2 lists an empty snapshot id for a volume that was created empty.
+fn has_snapshot(volume: &types::Volume) -> bool {
+    volume.snapshot_id().is_some_and(|id| !id.is_empty())
+}
+
 /// Whether a volume is an instance's root disk, or a further disk that came with its image.
 fn is_disk_of_image(volume: &types::Volume) -> bool {
-    let has_snapshot = volume.snapshot_id().is_some_and(|id| !id.is_empty());
     volume.attachments().iter().any(|attachment| {
         let device = attachment.device().unwrap_or_default();
         let is_root = ROOT_DEVICES.contains(&device.trim_start_matches("/dev/"));
         let ends_with_instance = attachment.delete_on_termination() == Some(true);
-        is_root || (has_snapshot && ends_with_instance && !VolumeAttachment::is_data_device(device))
+        is_root || (has_snapshot(volume) && ends_with_instance && !VolumeAttachment::is_data_device(device))
     })
 }
 
@@ -78,6 +82,7 @@ fn to_observed(volume: &types::Volume) -> Option<ObservedResource> {
         encrypted: volume.encrypted().unwrap_or(false),
         kms_key: volume.kms_key_id().map(str::to_owned),
         recorded_id: None,
+        is_restored: has_snapshot(volume),
     };
     Some(observed_with_tags(volume.volume_id()?, volume.tags(), Spec::Volume(spec), status_of(volume)))
 }
@@ -268,6 +273,7 @@ mod tests {
             encrypted: true,
             kms_key: None,
             recorded_id: None,
+            is_restored: false,
         };
         assert_eq!(spec, expected);
         let odd = types::Volume::builder().volume_id("vol-1").size(-1).build();

@@ -22,7 +22,7 @@ use infra::topology::NodeName;
 
 use self::repair::RepairPlanner;
 use super::account::connection::{AwsConnection, AwsTarget};
-use super::account::failure;
+use super::account::{failure, volumes};
 use super::nodes::maintenance::{MaintenanceReport, join_names};
 use super::nodes::replace;
 use crate::cluster::aws_target::{read_network, saved_spec_file};
@@ -90,6 +90,7 @@ impl<'a> NodeChange<'a> {
         let mut transition = NodeTransition::between(&origin, &target.network, observed);
         mark_discarded(&mut transition, &discarded.instances);
         show_maintenance_notices(session, maintenance, &transition);
+        volumes::warn_of_left_copies(session, target, observed, &transition.leaving)?;
 
         let mut preview = NodeChangePreview::new(&origin, &existing, &transition, target, connected);
         preview.abandon =

@@ -12,6 +12,7 @@ use infra::topology::NodeName;
 use super::{NodeChange, StageEngine, StageScope, StagesOutcome};
 use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::account::failure::{self, DURING_UP, UP_COMMAND};
+use crate::cluster::aws::account::volumes::identify;
 use crate::cluster::aws::nodes::maintenance::join_names;
 use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
@@ -122,7 +123,8 @@ impl NodeChange<'_> {
             return Ok(());
         }
         let (connected, observation) = self.observe_resources().await?;
-        for plan in Plan::discarding(&connected.desired, &observation.observed, instances, volumes) {
+        let observed = identify(self.target, &observation.observed)?.without_unproven(&observation.observed);
+        for plan in Plan::discarding(&connected.desired, &observed, instances, volumes) {
             if !plan.is_empty() {
                 apply_plan(command, &connected, &plan, timeout, resume).await?;
             }

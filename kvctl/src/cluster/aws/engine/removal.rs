@@ -5,12 +5,13 @@
 use std::time::Duration;
 
 use infra::observed::ObservedCluster;
-use infra::plan::{Plan, PlanNote};
+use infra::plan::{Plan, PlanNote, UnprovenVolume};
 use infra::terraform::TERRAFORM;
 use kvnode_runtime::clock;
 
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::CommandStage;
+use crate::cluster::aws::account::volumes;
 use crate::cluster::aws::resources::remains::Remains;
 use crate::cluster::aws::resources::{kept_bucket, observe};
 use crate::cluster::aws::safeguards::alerts;
@@ -21,12 +22,14 @@ use crate::session::Session;
 /// Delay between the two observations that confirm that no resource is left.
 const OBSERVATION_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The SDK's plan to delete the whole cluster. `observed` and the steps omit the kept buckets and topic.
+/// The SDK's plan to delete the whole cluster. `observed` and the steps omit the kept buckets and topic, and the
+/// unproven volumes.
 pub(crate) struct ClusterRemoval {
     pub(crate) observed: ObservedCluster,
     pub(crate) plan: Plan,
     pub(crate) kept_buckets: Vec<PlanNote>,
     pub(crate) kept_topic: Option<PlanNote>,
+    pub(crate) unproven_volumes: Vec<UnprovenVolume>,
 }
 
 impl ClusterRemoval {
@@ -53,7 +56,9 @@ impl ClusterRemoval {
         delete_data: bool,
         stage: CommandStage,
     ) -> Result<Self, CommandError> {
-        let mut observed = observe::read_resources(target, connected, stage).await?;
+        let tagged = observe::read_resources(target, connected, stage).await?;
+        let volumes = volumes::identify(target, &tagged)?;
+        let mut observed = volumes.without_unproven(&tagged);
         // Both calls remove kept resources from `observed`, and return notes that say why they are kept.
         let kept_buckets = Box::pin(kept_bucket::exclude(target, connected, &mut observed, delete_data, stage)).await?;
         let kept_topic = Box::pin(alerts::keep_topic(target, connected, &mut observed, delete_data, stage)).await?;
@@ -64,7 +69,7 @@ impl ClusterRemoval {
             AwsEngine::Terraform => Plan::removal_as(TERRAFORM, &observed, keep_data),
         };
         plan.notes.extend(kept_buckets.iter().chain(&kept_topic).cloned());
-        Ok(Self { observed, plan, kept_buckets, kept_topic })
+        Ok(Self { observed, plan, kept_buckets, kept_topic, unproven_volumes: volumes.unproven })
     }
 }
 

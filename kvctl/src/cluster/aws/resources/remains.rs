@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use infra::observed::{ObservedCluster, ResourceStatus};
+use infra::plan::UnprovenVolume;
 use infra::pricing::{self, REGION, S3_GIB_MONTH};
-use infra::resource::Spec;
+use infra::resource::{ROLE_TAG, Spec};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
@@ -15,6 +16,7 @@ use super::progress::pluralize_kind;
 use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::DURING_UP;
+use crate::cluster::aws::account::volumes::describe_unproven;
 use crate::cluster::aws::state::{self, AwsCommand, Transaction};
 
 /// How long an error may wait for the list of running resources.
@@ -27,6 +29,9 @@ pub(crate) struct Remains {
     pub(crate) state_buckets: Vec<String>,
     /// The names of the secrets in Secrets Manager.
     secrets: Vec<String>,
+    /// The volumes that stay even with `--delete-data`. They count in neither `volume_gib` nor the cost.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) left_volumes: Vec<UnprovenVolume>,
     volume_gib: u32,
     /// USD a month, without the contents of buckets.
     monthly_cost: f64,
@@ -51,7 +56,8 @@ impl Remains {
         let state::StoredState { bucket, secrets } = transaction.stored_state().await;
         let secret_count = u32::try_from(secrets.len()).unwrap_or(u32::MAX);
         let monthly_cost = pricing::monthly_cost_of_kept(volume_gib, secret_count);
-        Self { state_buckets: Vec::from_iter(bucket), secrets, volume_gib, monthly_cost, keeps_other_bucket }
+        let state_buckets = Vec::from_iter(bucket);
+        Self { state_buckets, secrets, left_volumes: Vec::new(), volume_gib, monthly_cost, keeps_other_bucket }
     }
 
     /// Returns the lines for people, each preceded by a line break.
@@ -59,7 +65,9 @@ impl Remains {
         let Self { volume_gib, monthly_cost, .. } = self;
         let buckets = self.state_buckets.iter().map(|name| format!("\n  state     bucket {name} stays"));
         let secrets = self.secrets.iter().map(|name| format!("\n  state     secret {name} stays"));
-        let mut text: String = buckets.chain(secrets).collect();
+        let mut text = self.render_left_volumes();
+        text.extend(buckets.chain(secrets));
+
         let mut costs = Vec::new();
         if *monthly_cost > 0.0 {
             costs.push(format!("about {monthly_cost:.2} USD a month, with {volume_gib} GiB of volumes"));
@@ -71,6 +79,18 @@ impl Remains {
             text.push_str(&format!("\n  cost      {} (prices of {REGION})", costs.join("; plus ")));
         }
         text
+    }
+
+    fn render_left_volumes(&self) -> String {
+        if self.left_volumes.is_empty() {
+            return String::new();
+        }
+        let lines = self.left_volumes.iter().map(|volume| format!("\n  left      {}", describe_unproven(volume)));
+        let advice = format!(
+            "\n            kvctl never deletes such a volume, and it costs money. A node without a volume would get it;\
+             \n            to prevent that, remove its tag {ROLE_TAG}"
+        );
+        lines.chain([advice]).collect()
     }
 }
 

@@ -14,9 +14,9 @@ use serde::Serialize;
 
 use super::DEFAULT_TIMEOUT;
 use super::plan::render;
-use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::account::failure::{self, CommandStage, DURING_UP, UP_COMMAND};
+use crate::cluster::aws::account::{binaries, volumes};
 use crate::cluster::aws::change::{StageEngine, StageScope, StagesOutcome};
 use crate::cluster::aws::engine::interface::{Engine, UpSummary};
 use crate::cluster::aws::nodes::boot::BootMonitor;
@@ -145,7 +145,8 @@ impl StageEngine for SdkEngine<'_> {
             scope.check_stopped_nodes(&stage.stopped_nodes())?;
             let aws_has_secrets = true;
             target.ensure_secrets(aws_has_secrets)?;
-            let retired_data_removal = Plan::remains(&observed, scope.retired);
+            let proven = volumes::identify(target, &observed)?.without_unproven(&observed);
+            let retired_data_removal = Plan::remains(&proven, scope.retired);
             Ok::<_, CommandError>((stage, retired_data_removal))
         };
 
