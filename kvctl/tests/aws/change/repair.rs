@@ -62,6 +62,10 @@ pub(crate) fn leave_dead_zone(cluster: &RunningAwsCluster<'_>) {
     client.ec2("TerminateInstances", &[("InstanceId.1", &resource_id(cluster, "node-c1"))]).xml();
     client.configure(&json!({ "dead_zones": ["us-east-1c"], "full_zones": ["us-east-1c"] }));
     cluster.write_spec(&format!("{OTHER_ZONE}\n{alerts}"));
+    // Each zone's gateway has an address, and the dead zone keeps its own. Those of load balancers do not count.
+    client.configure(&json!({ "quota_addresses": 3 }));
+    assert_prints(&cluster.kvctl(UP, 13), "--skip-preflight");
+    client.configure(&json!({ "quota_addresses": 4 }));
     assert_prints(&cluster.kvctl(UP, 0), "not all resources could be deleted");
     assert_eq!(cluster.ring(), "a1 b1 d1");
     assert!(!client.cluster_balancer().body.contains("us-east-1c"));

@@ -144,6 +144,24 @@ fn renewal_of_a_login_is_retried_and_keeps_its_region() {
     assert_eq!([&saved["refreshToken"], &saved["signInRegion"]], ["second", "eu-north-1"]);
 }
 
+/// A renewal is not signed, so its region shows only in AWS's own host name. The call that assumes a role is signed,
+/// and the SDK takes the region for both from one setting.
+#[test]
+fn credentials_of_a_login_are_requested_in_its_sign_in_region() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_login_session(&bed, "2999-01-01T00:00:00Z");
+    write_spec(&bed, "profile: role\n");
+    let role = "[profile role]\nrole_arn = arn:aws:iam::123456789012:role/operator\nsource_profile = console\n";
+
+    run_with_aws_config(&bed, bed.command(PLAN), &format!("{}{role}", login_config())).exits(10);
+
+    for call in bed.proxy.calls().iter().filter(|call| call.action.starts_with("Describe")) {
+        assert_eq!(call.region, "us-east-1", "{}", call.action);
+    }
+    let assumed = bed.proxy.calls().into_iter().find(|call| call.action == "AssumeRole").expect("a role is assumed");
+    assert_eq!([assumed.access_key, assumed.region], ["login-key", "eu-north-1"]);
+}
+
 #[test]
 fn credential_process_may_take_longer_than_a_call() {
     let Some(bed) = AwsTestBed::start() else { return };

@@ -11,6 +11,8 @@ pub(crate) struct RecordedCall {
     pub(crate) action: String,
     /// The access key that signed the call.
     pub(crate) access_key: String,
+    /// The region for which the call was signed.
+    pub(crate) region: String,
     /// The form-encoded body for services such as EC2; otherwise empty.
     pub(crate) form: String,
     /// Whether the call may change anything. Dry runs do not.
@@ -34,6 +36,10 @@ pub(crate) fn service(request: &ProxyRequest) -> String {
 
 pub(crate) fn access_key(request: &ProxyRequest) -> String {
     credential_scope_part(request, 0).unwrap_or_default().to_owned()
+}
+
+pub(crate) fn region(request: &ProxyRequest) -> String {
+    credential_scope_part(request, 2).unwrap_or_default().to_owned()
 }
 
 pub(crate) fn form_body(request: &ProxyRequest) -> String {

@@ -153,6 +153,7 @@ impl ProxyShared {
             mutating: call::is_mutating(request, &action),
             action,
             access_key: call::access_key(request),
+            region: call::region(request),
             form: call::form_body(request),
             began: state.now(),
             ended: None,

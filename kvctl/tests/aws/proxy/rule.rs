@@ -137,6 +137,7 @@ mod tests {
             index,
             action: action.to_owned(),
             access_key,
+            region: String::new(),
             form,
             mutating,
             began: 0,
