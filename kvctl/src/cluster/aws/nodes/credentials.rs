@@ -10,13 +10,16 @@ use std::time::Duration;
 use certificates::write_private;
 use infra::apply::ApplyClock;
 use infra::network::Network;
+use infra::plan::with_manager_tag;
 use infra::provider::{CloudFailure, FailureClass};
+use infra::terraform::{KVCTL, TERRAFORM};
 use infra::topology::NodeName;
 
 use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::account::failure::{self, DURING_UP};
 use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::options::AffectedCredentials;
+use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::clock::RunClock;
@@ -201,7 +204,10 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
     // token.
     let mut reimported = Ok(());
     if pending.entries.contains(BALANCER_ENTRY) {
-        let reimport = async || connected.cloud.reimport_certificate(&connected.desired).await;
+        // A reimport writes the tags again, and a certificate with the other engine's tag would block every plan.
+        let has_terraform = target.pinned.as_ref().is_some_and(|location| location.engine == AwsEngine::Terraform);
+        let desired = with_manager_tag(if has_terraform { TERRAFORM } else { KVCTL }, &connected.desired);
+        let reimport = async || connected.cloud.reimport_certificate(&desired).await;
         reimported = with_retries(session, reimport).await.map(drop);
     }
 
