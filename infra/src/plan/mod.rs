@@ -26,6 +26,7 @@ mod summary;
 #[cfg(test)]
 pub(crate) mod tests;
 mod transition;
+mod unattended;
 
 use std::collections::BTreeSet;
 
@@ -49,6 +50,8 @@ pub use summary::PlanSummary;
 #[doc(hidden)]
 pub use transition::is_machine_of;
 pub use transition::{NodeTransition, TransitionState};
+#[doc(hidden)]
+pub use unattended::{NodeRepairs, RepairAction, RepairFacts};
 
 use crate::observed::{ObservedResource, UnreadableKinds};
 use crate::resource::{DesiredResource, Kind, OnChange, ROLE_TAG, ResourceKey};

@@ -6,7 +6,7 @@
 //!
 //! To move a cluster between engines: `addresses` maps resources to Terraform addresses and import ids, `adoption`
 //! computes the steps, `takeover` checks that a plan only imports, `orphans` lists what the next plan must import, and
-//! `replacements` what it must replace.
+//! `replacements` what it must replace. `repair_scope` limits the plans of a scheduled repair.
 
 mod addresses;
 mod adoption;
@@ -16,6 +16,7 @@ mod events;
 mod lock;
 mod manual_fix;
 mod orphans;
+mod repair_scope;
 mod replacements;
 mod takeover;
 mod variables;
@@ -33,6 +34,8 @@ pub use lock::{LockInfo, MAX_LOCK_BYTES};
 pub use orphans::find_orphans;
 #[doc(hidden)]
 pub use orphans::find_replaced_by_hand;
+#[doc(hidden)]
+pub use repair_scope::RepairScope;
 pub use replacements::instances_to_replace;
 #[doc(hidden)]
 pub use replacements::is_machine_address;

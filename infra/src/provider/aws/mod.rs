@@ -39,7 +39,7 @@ pub use ec2::existing_vpc::vpc_layout;
 #[doc(hidden)]
 pub use ec2::image::{ImageSummary, describe_image};
 #[doc(hidden)]
-pub use ec2::instance_health::{InstanceHealth, lacks_device, read_instance_health};
+pub use ec2::instance_health::{InstanceHealth, find_retired_instances, lacks_device, read_instance_health};
 #[doc(hidden)]
 pub use iam::role::upgrade_role;
 pub use material::{

@@ -1,13 +1,14 @@
-//! Reads EC2's status checks and scheduled events, and whether an instance has a data volume.
+//! Reads EC2's status checks and scheduled events, which instances it has retired, and whether an instance has a data volume.
 //!
 //! They are not part of an observation: no plan follows from them, and a denied read must not block one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use aws_sdk_ec2::types::{InstanceStatus, InstanceStatusEvent, SummaryStatus};
+use aws_sdk_ec2::types::{Filter, InstanceStatus, InstanceStatusEvent, SummaryStatus};
 use aws_smithy_types::date_time::Format;
 
 use super::instance;
+use super::tags::{cluster_filter, filter};
 use crate::provider::CloudFailure;
 use crate::provider::aws::client::clients::AwsClients;
 
@@ -76,4 +77,17 @@ pub async fn lacks_device(clients: &AwsClients, id: &str, device: &str) -> Resul
     Ok(instance.is_some_and(|instance| {
         instance.block_device_mappings().iter().all(|mapping| mapping.device_name() != Some(device))
     }))
+}
+
+/// Returns the ids of the cluster's instances that EC2 has stopped, or has then had no capacity to start. The nodes'
+/// `jobs.sh` looks for the same reasons.
+///
+/// # Errors
+/// The read failed.
+pub async fn find_retired_instances(clients: &AwsClients, cluster: &str) -> Result<BTreeSet<String>, CloudFailure> {
+    let reasons = Filter::builder().name("state-reason-code");
+    let reasons = reasons.values("Server.ScheduledStop").values("Server.InsufficientInstanceCapacity");
+    let filters = [cluster_filter(cluster), filter("instance-state-name", "stopped"), reasons.build()];
+    let instances = instance::list(clients, &filters).await?;
+    Ok(instances.into_iter().filter_map(|instance| instance.instance_id).collect())
 }
