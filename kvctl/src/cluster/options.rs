@@ -58,6 +58,8 @@ pub(crate) struct UpOptions {
     pub(crate) plan: Option<PathBuf>,
     /// AWS only: instances and volumes to replace.
     pub(crate) replacements: ReplacementRequest,
+    /// AWS only: make only the repairs that need no person.
+    pub(crate) repair_only: bool,
     /// AWS only: allow changes that stop the cluster.
     pub(crate) accept_outage: bool,
     /// AWS only: send no dry runs and check no quotas before the first change.

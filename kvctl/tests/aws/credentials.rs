@@ -108,3 +108,22 @@ fn ca_rotation_replaces_a_lost_key_and_is_finished_from_another_machine() {
         cluster.operate("cluster share --fetch -f other.yaml");
     });
 }
+
+#[test]
+#[ignore = "deep: aws"]
+fn scheduled_repair_renews_certificates_that_are_due() {
+    run_scenario(true, |cluster| {
+        let certificate = || fs::read_to_string(cluster.dir.join("certs/a1.pem")).expect("readable");
+        let before = certificate();
+        fs::write(cluster.home.join("cluster.yaml"), "provider: aws\n").expect("written");
+        // The certificates last five years.
+        fs::write(cluster.home.join("clock"), "+1810d\n").expect("written");
+
+        cluster.operate(&format!("{} --state-dir schedule", crate::schedule_examples::commands()[0]));
+
+        fs::write(cluster.home.join("clock"), "+1900d\n").expect("written");
+        cluster.operate("cluster share --fetch -f cluster.yaml");
+        assert_ne!(certificate(), before);
+        cluster.operate("kv put still serving --consistency all");
+    });
+}

@@ -35,6 +35,7 @@ mod printed_commands;
 mod proxy;
 mod rolling;
 mod sample;
+mod schedule_examples;
 mod state;
 mod sweep;
 #[path = "../it/target_cases.rs"]

@@ -16,6 +16,8 @@ mod machine;
 mod needs;
 #[path = "../it/printed_commands.rs"]
 mod printed_commands;
+#[path = "../aws/schedule_examples.rs"]
+mod schedule_examples;
 #[path = "../aws/terraform/tools.rs"]
 mod terraform_tools;
 mod whole;

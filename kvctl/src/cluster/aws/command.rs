@@ -9,11 +9,12 @@ use infra::network::Network;
 use infra::provider::aws::configured_region;
 use serde::Serialize;
 
-use super::account::connection::AwsTarget;
+use super::account::connection::{AwsTarget, resolve};
 use super::account::placement::{PlacementPurpose, place_in_vpc};
 use super::engine::terraform::driver::TerraformSetup;
 use super::engine::{sdk, terraform};
-use super::state::{AwsCommand, SecretUse, in_transaction, resolve_current};
+use super::state::{AwsCommand, SecretUse, has_record, in_transaction, resolve_current};
+use super::up::repair_only;
 use crate::cluster::aws_target::{read_network, saved_spec_file};
 use crate::cluster::lifecycle::{certificates, partitions};
 use crate::cluster::options::{
@@ -81,7 +82,27 @@ pub(crate) async fn plan(
 }
 
 pub(crate) async fn up(session: &Session, request: &ClusterRequest, options: &UpOptions) -> Result<Exit, CommandError> {
+    if options.repair_only {
+        return with_end_event(session, Box::pin(repair(session, request, options))).await;
+    }
     with_end_event(session, Box::pin(plan_or_apply(session, request, options, None))).await
+}
+
+/// Runs `up --repair-only`. The request only selects the cluster, whose recorded specification is used.
+async fn repair(session: &Session, request: &ClusterRequest, options: &UpOptions) -> Result<Exit, CommandError> {
+    let selected = load_cluster(session, request, SecretUse::Required).await?;
+    if !has_record(&selected.dir)? {
+        return Err(repair_only::refusal(&format!("{} has no state in {}", selected.name, selected.network.region())));
+    }
+    let recorded = resolve(session, &ClusterRequest::recorded(&selected.state_entry.label))?;
+    let target = &Box::pin(place_in_vpc(session, recorded, PlacementPurpose::Inspect)).await?;
+
+    // A schedule that lacks Terraform must fail now, and not only when an instance has.
+    let engine = select_engine(&options.tools, target);
+    terraform::check_binary(session, &ToolOptions { engine: Some(engine), ..options.tools.clone() }).await?;
+
+    let repair = async |command: AwsCommand<'_>| repair_only::run(command, engine, options).await;
+    Box::pin(in_transaction(session, target, SecretUse::Required, repair)).await
 }
 
 /// Runs `up`. A dry run only prints the plan, and saves it to `out` if that is given.

@@ -7,6 +7,7 @@
 use kvnode_runtime::clock;
 
 use super::account::failure::{self, CommandStage};
+use super::account::repair_record::RepairRecord;
 use super::account::volumes;
 use super::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
 use super::engine::sdk::down::SdkRemoval;
@@ -72,6 +73,8 @@ async fn take_down(
         // Once the instances are gone, no attachment shows which volumes are the nodes' own.
         transaction.lock().await?;
         volumes::record_observed(target, &removal.observed)?;
+        // The first deletion publishes this. A scheduled repair would otherwise undo a `down` that stops halfway.
+        RepairRecord { is_down: true, ..RepairRecord::default() }.save(target)?;
     }
 
     let result = Box::pin(delete_resources(command, &engine, &proposal, removal, delete_data)).await;

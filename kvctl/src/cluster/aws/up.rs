@@ -1,6 +1,11 @@
 //! `cluster up` in AWS, for both engines.
 //!
 //! [`bring_up`] holds the order of operations: check, ask, lock, record, change. A second call resumes after any failure.
+//! `repair_only` is the part that may run on a schedule, with its `repair_refresh` and `repair_report`.
+
+pub(super) mod repair_only;
+mod repair_refresh;
+mod repair_report;
 
 use std::time::Instant;
 
@@ -9,6 +14,7 @@ use kvnode_runtime::clock;
 
 use super::account::connection::AwsConnection;
 use super::account::failure::{CommandStage, DURING_UP};
+use super::account::repair_record::RepairRecord;
 use super::account::{binaries, volumes};
 use super::change::StagesOutcome;
 use super::engine::interface::{Engine, UpSummary};
@@ -186,6 +192,7 @@ async fn finish<'a>(
     // The nodes may begin to store data even if the wait for them fails, so the cluster is recorded as started first.
     let awaits_first_start = false;
     binaries::record_first_start(target, awaits_first_start)?;
+    RepairRecord::default().save(target)?;
     let endpoint = connected.endpoint(target, stage).await?;
     target.save_state(session, &connected.caller, connected.engine, endpoint.clone())?;
     let starts_sharing_secrets = false;

@@ -17,6 +17,27 @@ use crate::exit_code::Exit;
 use crate::session::Session;
 use crate::units;
 
+/// The flags that ask for more than `--repair-only` does, or for another specification than the recorded one.
+const CHANGING_FLAGS: [&str; 17] = [
+    "kvnode",
+    "plan",
+    "replace_instance",
+    "replace_volume",
+    "restore_from",
+    "start_empty",
+    "accept_outage",
+    "accept_risk",
+    "engine",
+    "zones",
+    "nodes_per_zone",
+    "replicas",
+    "partitions",
+    "api_port",
+    "peer_port",
+    "gossip_port",
+    "accept_zone_outage",
+];
+
 /// Bring a cluster up, or repair it.
 #[derive(Debug, clap::Args)]
 pub struct UpArgs {
@@ -43,6 +64,10 @@ pub struct UpArgs {
     /// Replace instances that lack the latest image, one at a time
     #[arg(long, conflicts_with = "plan", help_heading = "Repairs (aws)")]
     pub refresh_image: bool,
+    /// Only replace terminated instances, start retired ones and renew certificates; safe on a schedule (exit 10: a
+    /// person is needed)
+    #[arg(long, conflicts_with_all = CHANGING_FLAGS, help_heading = "Repairs (aws)")]
+    repair_only: bool,
     /// Rebuild a lost cluster from a backup file, directory or S3 URL
     #[arg(long, value_name = "SRC")]
     restore_from: Option<PathBuf>,
@@ -92,6 +117,7 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
             volumes: up.replace_volume.clone(),
             refresh_image: up.refresh_image,
         },
+        repair_only: up.repair_only,
         accept_outage: up.accept_outage,
         skip_preflight: up.skip_preflight,
         accept_risk: up.accept_risk,

@@ -224,26 +224,33 @@ impl TerraformWorkspace {
         replaced: &[String],
         control: &mut RunControl<'_>,
     ) -> Result<TerraformPlanFile, Error> {
-        self.save_plan(mode, replaced, control).await?;
+        self.save_plan(mode, replaced, &[], control).await?;
         self.show(&self.dir.join(PLAN)).await
     }
 
     /// Like [`TerraformWorkspace::plan_replacing`], but a plan without changes is not read, and its `json` is empty.
+    /// If there are `targets`, only they and their dependencies are planned.
     pub(crate) async fn plan_changes(
         &self,
-        mode: PlanMode,
         replaced: &[String],
+        targets: &[String],
         control: &mut RunControl<'_>,
     ) -> Result<TerraformPlanFile, Error> {
         let file = self.dir.join(PLAN);
-        if self.save_plan(mode, replaced, control).await? == EXIT_CHANGES {
+        if self.save_plan(PlanMode::Everything, replaced, targets, control).await? == EXIT_CHANGES {
             return self.show(&file).await;
         }
         Ok(TerraformPlanFile { file, json: String::new(), changes: TerraformChanges::default() })
     }
 
     /// Runs `terraform plan`, and returns its detailed exit code.
-    async fn save_plan(&self, mode: PlanMode, replaced: &[String], control: &mut RunControl<'_>) -> Result<i32, Error> {
+    async fn save_plan(
+        &self,
+        mode: PlanMode,
+        replaced: &[String],
+        targets: &[String],
+        control: &mut RunControl<'_>,
+    ) -> Result<i32, Error> {
         // Create the file first, so that it has private permissions.
         write_private(&self.dir.join(PLAN), b"").map_err(state::Error::from)?;
 
@@ -253,7 +260,8 @@ impl TerraformWorkspace {
             arguments.push("-destroy");
         }
         let replaced: Vec<String> = replaced.iter().map(|address| format!("-replace={address}")).collect();
-        arguments.extend(replaced.iter().map(String::as_str));
+        let targets: Vec<String> = targets.iter().map(|address| format!("-target={address}")).collect();
+        arguments.extend(replaced.iter().chain(&targets).map(String::as_str));
         self.run_with_events("plan", &arguments, &[EXIT_SUCCESS, EXIT_CHANGES], control).await
     }
 

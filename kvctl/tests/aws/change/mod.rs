@@ -5,6 +5,7 @@
 pub(crate) mod cluster;
 mod existing_vpc;
 pub(crate) mod repair;
+pub(crate) mod schedule;
 
 use serde_json::{Value, json};
 

@@ -33,7 +33,7 @@ pub(crate) fn read_record(client: EmulatorClient) -> Value {
     client.s3("GET", &format!("{BUCKET}/state.json"), "").json()
 }
 
-fn edit_record(client: EmulatorClient, edit: impl FnOnce(&mut Value)) {
+pub(crate) fn edit_record(client: EmulatorClient, edit: impl FnOnce(&mut Value)) {
     let mut record = read_record(client);
     edit(&mut record);
     assert_eq!(client.s3("PUT", &format!("{BUCKET}/state.json"), &record.to_string()).status, 200);

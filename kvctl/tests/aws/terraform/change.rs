@@ -4,7 +4,7 @@
 
 use super::kit::TerraformTestBed;
 use crate::change::cluster::{RunningAwsCluster, UP};
-use crate::change::{OTHER_ZONE, move_to_graviton, repair};
+use crate::change::{OTHER_ZONE, move_to_graviton, repair, schedule};
 use crate::instances::bed_with_node_addresses;
 use crate::proxy::FaultEffect::KillBefore;
 
@@ -59,4 +59,22 @@ fn dead_zone_is_left() {
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
     let cluster = RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line));
     repair::leave_dead_zone(&cluster);
+}
+
+#[test]
+#[ignore = "deep: terraform-changes"]
+fn repair_only_replaces_and_starts_instances_and_leaves_the_rest() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    schedule::check_limits(&lab.bed, "terraform", &|line, rules| {
+        lab.bed.proxy.reset(rules, 0);
+        lab.bed.run_to_completion(lab.command(line))
+    });
+}
+
+#[test]
+#[ignore = "deep: terraform-changes"]
+fn schedule_repairs_and_patches_real_nodes() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
+    schedule::repair_and_patch(&RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line)));
 }

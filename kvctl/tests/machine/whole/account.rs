@@ -103,8 +103,13 @@ impl EmulatedAccount {
 
     /// Restricts the operator to the policy that kvctl prints for `cluster.yaml`, plus the statements in `further`.
     pub(super) fn enforce_policy(&mut self, further: &[Value]) {
+        self.enforce_policy_parts("read-only operate secrets network setup", further);
+    }
+
+    /// Like [`EmulatedAccount::enforce_policy`], for some `parts`, separated by spaces.
+    pub(super) fn enforce_policy_parts(&mut self, parts: &str, further: &[Value]) {
         let mut statements = further.to_vec();
-        for part in ["read-only", "operate", "secrets", "network", "setup"] {
+        for part in parts.split(' ') {
             let run =
                 self.kvctl_command(&format!("aws policy -f cluster.yaml --part {part}")).output().expect("it runs");
             let policy: Value = serde_json::from_slice(&run.stdout).unwrap_or_else(|_| panic!("{run:?}"));

@@ -38,8 +38,8 @@ pub(super) struct EmulatorResources {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct InstanceRecord {
-    id: String,
-    node: String,
+    pub(super) id: String,
+    pub(super) node: String,
     pub(super) address: String,
     pub(super) architecture: String,
     user_data: String,

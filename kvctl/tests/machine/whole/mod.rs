@@ -11,6 +11,7 @@ mod first_boot;
 mod graviton;
 mod hypervisor;
 mod prometheus;
+mod schedule;
 mod takeover;
 mod unreadable_volume;
 

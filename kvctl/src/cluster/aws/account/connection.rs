@@ -18,7 +18,7 @@ use infra::user_data::scripts::JobDigests;
 use kvclient::Trust;
 use kvnode_runtime::clock;
 
-use super::binaries::{self, BinarySelector, HashedBinary};
+use super::binaries::{self, BinarySelector, HashedBinary, RecordedPrograms};
 use super::failure::{self, CommandStage};
 use super::state_dir;
 use crate::cluster::aws_target::saved_spec_file;
@@ -59,6 +59,12 @@ impl AwsConnection {
         let connected = Self { cloud, binary, ..self };
         let desired = super::volumes::with_recorded_ids(target, connected.resources(&target.network));
         Self { desired, ..connected }
+    }
+
+    fn with_job_files(mut self, target: &AwsTarget) -> Self {
+        let digests = self.job_digests();
+        desired::add_job_files(&mut self.desired, &target.network, &self.caller.account, &digests);
+        self
     }
 
     pub(crate) fn job_digests(&self) -> JobDigests {
@@ -136,11 +142,21 @@ impl AwsTarget {
         let (kvnode_path, kvnode_digest) = Box::pin(selector.select_kvnode(binary)).await?;
         let kvctl = Box::pin(selector.select_kvctl(&kvnode_path)).await?;
         let prometheus = Box::pin(selector.select_prometheus()).await?;
-        let mut connected =
-            AwsConnection { kvctl, prometheus, ..connected }.with_binaries(self, (kvnode_path, kvnode_digest));
-        let digests = connected.job_digests();
-        desired::add_job_files(&mut connected.desired, &self.network, &connected.caller.account, &digests);
-        Ok(connected)
+        let connected = AwsConnection { kvctl, prometheus, ..connected };
+        Ok(connected.with_binaries(self, (kvnode_path, kvnode_digest)).with_job_files(self))
+    }
+
+    /// Like [`AwsTarget::connect`], with the programs that the cluster's state names. It does not download them.
+    ///
+    /// # Errors
+    /// See [`AwsTarget::connect`].
+    pub(crate) async fn connect_with_recorded_programs(
+        &self,
+        session: &Session,
+    ) -> Result<AwsConnection, CommandError> {
+        let RecordedPrograms { kvnode, kvctl, prometheus } = binaries::recorded_programs(self)?;
+        let connected = AwsConnection { kvctl, prometheus, ..self.connect_to_account(session).await? };
+        Ok(connected.with_binaries(self, kvnode.unwrap_or_default()).with_job_files(self))
     }
 
     /// Like [`AwsTarget::connect`], for commands that upload no binary. If none is found, its S3 object is omitted from

@@ -2,11 +2,12 @@
 //!
 //! `state_dir` names the cluster's local files, and `failure` turns failed calls into errors. `binaries` selects the
 //! programs for the instances, `connection` opens the account, and `placement` fits the nodes into an existing VPC.
-//! `volumes` records which volume each node uses.
+//! `volumes` records which volume each node uses, and `repair_record` what a scheduled repair must know.
 
 pub(super) mod binaries;
 pub(super) mod connection;
 pub(super) mod failure;
 pub(super) mod placement;
+pub(super) mod repair_record;
 pub(super) mod state_dir;
 pub(super) mod volumes;

@@ -3,6 +3,8 @@
 //! While a node has no instance, only this record distinguishes its volume from a copy with the same tags. `up` and
 //! `down` therefore write it before they terminate anything.
 
+use std::collections::BTreeMap;
+
 use infra::observed::ObservedCluster;
 use infra::plan::{DataVolumes, Plan, UnprovenVolume};
 use infra::resource::{DesiredResource, Kind, ROLE_TAG, Spec};
@@ -20,9 +22,14 @@ fn identified(plan: &Plan) -> impl Iterator<Item = (&String, &String)> {
     plan.ids.iter().filter(|(key, _)| key.kind == Kind::Volume).map(|(key, id)| (&key.role, id))
 }
 
+/// Returns the id of the volume that each node last used.
+pub(crate) fn recorded(target: &AwsTarget) -> Result<BTreeMap<String, String>, CommandError> {
+    Ok(binaries::load(target)?.volumes)
+}
+
 /// Divides the observed volumes into the nodes' own and possible copies.
 pub(crate) fn identify(target: &AwsTarget, observed: &ObservedCluster) -> Result<DataVolumes, CommandError> {
-    Ok(DataVolumes::of(observed, &binaries::load(target)?.volumes))
+    Ok(DataVolumes::of(observed, &recorded(target)?))
 }
 
 /// Records the volumes that `plan` has identified. Other nodes keep their entries.

@@ -33,6 +33,8 @@ use crate::state::{self, read_bounded};
 
 pub(super) use self::engine::{StageEngine, StageScope, StagesOutcome};
 pub(super) use self::preview::NodeChangePreview;
+pub(super) use self::repair::{latest_image, observe_nodes};
+pub(super) use self::stages::ignoring_first_ctrl_c;
 
 /// Holds the [`TransitionState`] while a change is not finished.
 const FILE: &str = super::account::state_dir::TRANSITION_FILE;
@@ -241,7 +243,7 @@ impl<'a> NodeChange<'a> {
     }
 
     async fn any_node_responds(&self) -> Result<bool, CommandError> {
-        Ok(repair::observe_nodes(self.session, self.target).await?.answering().next().is_some())
+        Ok(observe_nodes(self.session, self.target).await?.answering().next().is_some())
     }
 
     /// Saves the cluster's [`TransitionState`]. Call this before the desired network overwrites the saved
@@ -263,6 +265,16 @@ impl<'a> NodeChange<'a> {
         replace::discard_journal(&self.target.dir)?;
         Ok(crate::provider::embedded::remove(&transition_file(self.target))?)
     }
+}
+
+/// Whether an earlier `up` has left the ring to change or instances to replace. A roll that was refused leaves
+/// [`FILE`] without such work.
+pub(super) fn is_unfinished(target: &AwsTarget, observed: &ObservedCluster) -> Result<bool, CommandError> {
+    if !transition_file(target).exists() {
+        return Ok(false);
+    }
+    let transition = NodeTransition::between(&load_transition(target)?.origin, &target.network, observed);
+    Ok(transition.origin.ring_unsettled || !transition.outdated.is_empty())
 }
 
 /// Marks the `discarded` nodes as absent and as due for a new instance, because their instances are terminated before

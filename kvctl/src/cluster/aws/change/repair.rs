@@ -72,7 +72,7 @@ impl RepairPlanner<'_> {
         }
 
         if request.refresh_image {
-            origin.refresh_image(&self.latest_image().await?, observed);
+            origin.refresh_image(&latest_image(self.session, self.target, self.connected).await?, observed);
         }
         discarded.instances = self.find_instances_without_volume().await?;
         if requested.is_empty() {
@@ -137,27 +137,6 @@ impl RepairPlanner<'_> {
         volumes.iter().any(|node| self.observed.has_usable_volume(node) || is_ready(node))
     }
 
-    /// Returns the AMI id that the `image` parameter holds now.
-    async fn latest_image(&self) -> Result<String, CommandError> {
-        let image = &self.target.network.draft().image;
-        let is_ssm_parameter = image.starts_with('/');
-        if !is_ssm_parameter {
-            return Err(CommandError::usage(format!(
-                "--refresh-image needs an SSM parameter as `image`, but it is {image}"
-            ))
-            .hint("set a newer AMI id in cluster.yaml, or remove `image` to follow Amazon Linux 2023"));
-        }
-        let found = describe_image(self.connected.cloud.clients(), image).await;
-        let found =
-            found.map_err(|failure| failure::from_call(&failure, &self.target.network, CommandStage::Untouched))?;
-        let latest = found.ok_or_else(|| {
-            CommandError::new(Exit::Refused, format!("there is no image {image} in this region"))
-                .hint("nothing was changed; correct `image` in cluster.yaml")
-        })?;
-        self.session.ui.note(format!("image    the latest is {} ({})", latest.id, latest.name));
-        Ok(latest.id)
-    }
-
     /// Finds the nodes whose instance has outlived its volume. They need a new instance too, because only a first boot
     /// formats a new volume.
     async fn find_instances_without_volume(&self) -> Result<Vec<NodeName>, CommandError> {
@@ -177,7 +156,31 @@ impl RepairPlanner<'_> {
     }
 }
 
-pub(super) async fn observe_nodes(session: &Session, target: &AwsTarget) -> Result<ClusterObservation, CommandError> {
+/// Returns the AMI id that the `image` parameter holds now.
+pub(crate) async fn latest_image(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+) -> Result<String, CommandError> {
+    let image = &target.network.draft().image;
+    let is_ssm_parameter = image.starts_with('/');
+    if !is_ssm_parameter {
+        return Err(CommandError::usage(format!(
+            "--refresh-image needs an SSM parameter as `image`, but it is {image}"
+        ))
+        .hint("set a newer AMI id in cluster.yaml, or remove `image` to follow Amazon Linux 2023"));
+    }
+    let found = describe_image(connected.cloud.clients(), image).await;
+    let found = found.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))?;
+    let latest = found.ok_or_else(|| {
+        CommandError::new(Exit::Refused, format!("there is no image {image} in this region"))
+            .hint("nothing was changed; correct `image` in cluster.yaml")
+    })?;
+    session.ui.note(format!("image    the latest is {} ({})", latest.id, latest.name));
+    Ok(latest.id)
+}
+
+pub(crate) async fn observe_nodes(session: &Session, target: &AwsTarget) -> Result<ClusterObservation, CommandError> {
     let instances = find_instances(session, target, &RollChange::default()).await?;
     let observation = instances.observe().await;
     instances.leave().await;

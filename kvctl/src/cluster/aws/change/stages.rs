@@ -182,7 +182,7 @@ impl NodeChange<'_> {
             self.await_nodes(&instances, started, engine, boots).await?;
         }
 
-        let uninterruptible = self.session_ignoring_first_ctrl_c();
+        let uninterruptible = ignoring_first_ctrl_c(session);
         let command = AwsCommand { session: &uninterruptible, ..command };
 
         let interrupted_nodes = replace::nodes_in_progress(&target.dir)?;
@@ -216,13 +216,6 @@ impl NodeChange<'_> {
             self.remove_temporary_tokens().await;
         }
         rolled
-    }
-
-    /// Returns the session for one replacement, which must not stop halfway and leave a node without an instance.
-    fn session_ignoring_first_ctrl_c(&self) -> Session {
-        let mut session = Session::clone(self.session);
-        session.interruption = Interruption::default();
-        session
     }
 
     /// Replaces `node`'s instance if outdated, and brings up absent nodes. True if `node` was outdated or absent.
@@ -287,4 +280,11 @@ impl NodeChange<'_> {
             done = wait => done,
         }
     }
+}
+
+/// Returns the session for one replacement, which must not stop halfway and leave a node without an instance.
+pub(crate) fn ignoring_first_ctrl_c(session: &Session) -> Session {
+    let mut session = session.clone();
+    session.interruption = Interruption::default();
+    session
 }

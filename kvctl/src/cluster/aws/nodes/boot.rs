@@ -40,6 +40,8 @@ pub(crate) struct BootMonitor<'a> {
     completed: Mutex<BTreeSet<String>>,
     /// Instances that existed before this command. Their boot may have scrolled out of the console long ago.
     preexisting: BTreeSet<String>,
+    /// Instances that are neither read nor awaited.
+    ignored: BTreeSet<String>,
 }
 
 /// Nodes whose first boot had failed before this command.
@@ -64,7 +66,17 @@ impl<'a> BootMonitor<'a> {
         let healthy = balancer_targets(before).filter(|(_, found)| found.condition == ResourceStatus::Ready);
         let completed = Mutex::new(healthy.map(|(instance, _)| instance.to_owned()).collect());
         let preexisting = before.of(Kind::Instance).map(|found| found.id.clone()).collect();
-        Self { session, target, connected, completed, preexisting }
+        Self { session, target, connected, completed, preexisting, ignored: BTreeSet::new() }
+    }
+
+    /// Ignores the instances and targets in `before` that belong to none of `nodes`.
+    pub(crate) fn limited_to(mut self, nodes: &[NodeName], before: &ObservedCluster) -> Self {
+        self.ignored = balancer_targets(before).map(|(instance, _)| instance.to_owned()).collect();
+        self.ignored.extend(self.preexisting.iter().cloned());
+        for instance in nodes.iter().flat_map(|node| before.of_node(Kind::Instance, node)) {
+            self.ignored.remove(&instance.id);
+        }
+        self
     }
 
     fn instances(&self, observed: &ObservedCluster) -> InstanceList<'a> {
@@ -86,7 +98,7 @@ impl<'a> BootMonitor<'a> {
             let Some(id) = instances.id(node) else { continue };
             let Some(found) = observed.of(Kind::Instance).find(|found| found.id == id) else { continue };
             let is_running = matches!(&found.spec, Spec::Instance(spec) if spec.running);
-            if is_running && !self.completed.lock().contains(id) {
+            if is_running && !self.ignored.contains(id) && !self.completed.lock().contains(id) {
                 reads.push(async move { (node, id, instances.boot(node).await) });
             }
         }
@@ -209,7 +221,9 @@ impl<'a> BootMonitor<'a> {
         let kinds = if has_balancer { &[Kind::Instance, Kind::TargetRegistration][..] } else { &[Kind::Instance] };
         let observed = self.observe(kinds).await?;
         let unhealthy = balancer_targets(&observed).find_map(|(instance, found)| match &found.condition {
-            ResourceStatus::Pending { state } => Some(format!("target {instance} is {state}")),
+            ResourceStatus::Pending { state } if !self.ignored.contains(instance) => {
+                Some(format!("target {instance} is {state}"))
+            }
             _ => None,
         });
         if has_balancer && unhealthy.is_none() {

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use infra::observed::ObservedCluster;
 use infra::plan::{Plan, PlanStep, StepAction};
 use infra::resource::Kind;
 use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TerraformResourceChange};
@@ -52,9 +53,20 @@ impl TerraformPlan {
         outdated: &[NodeName],
         source: StateSource,
     ) -> Result<Self, CommandError> {
-        let (file, stale_addresses) = driver.plan_desired(&current.observed, outdated, source).await?;
-        let repairs = independent_steps(&current.plan, instance_repairs(&current.plan, outdated));
-        let alarms = independent_steps(&current.plan, alarms::with_warm_up(&current.plan, &file.changes));
+        Self::of_steps(driver, &current.observed, &current.plan, outdated, source).await
+    }
+
+    /// Like [`TerraformPlan::create`], but selects from `steps`.
+    pub(super) async fn of_steps(
+        driver: &TerraformDriver<'_>,
+        observed: &ObservedCluster,
+        steps: &Plan,
+        outdated: &[NodeName],
+        source: StateSource,
+    ) -> Result<Self, CommandError> {
+        let (file, stale_addresses) = driver.plan_desired(observed, outdated, source).await?;
+        let repairs = independent_steps(steps, instance_repairs(steps, outdated));
+        let alarms = independent_steps(steps, alarms::with_warm_up(steps, &file.changes));
         Ok(Self { file, repairs, alarms, stale_addresses, outdated: outdated.to_vec(), is_saved: false })
     }
 

@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 use infra::observed::ObservedCluster;
 use infra::plan::{ResourceComparison, RoleUpgrade, is_machine_of};
 use infra::provider::aws::{StateBucket, StateBucketStatus};
-use infra::terraform::{LockInfo, MAX_LOCK_BYTES, StateBackend};
+use infra::terraform::{LockInfo, MAX_LOCK_BYTES, RepairScope, StateBackend};
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
 use super::progress::TerraformDisplay;
 use super::variables::{self, MissingSecrets};
 use super::{balancer_key, exchanged_volumes, failure, state_file, validation_record};
+use crate::cluster::aws::account::binaries::BinarySelector;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
@@ -22,6 +23,7 @@ use crate::cluster::aws::state::{AwsCommand, Transaction};
 use crate::cluster::options::UpOptions;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
+use crate::exit_code::Exit;
 use crate::provider::terraform::{PlanMode, RunControl, TerraformPlanFile, TerraformWorkspace};
 use crate::session::Session;
 use crate::state::{ClusterDir, ClusterLock};
@@ -53,6 +55,8 @@ pub(crate) enum BinaryUse<'a> {
     None,
     /// Holds its path, if one was given.
     Required(Option<&'a Path>),
+    /// The programs that the cluster's state names, whatever this machine has.
+    Recorded,
 }
 
 impl<'a> TerraformSetup<'a> {
@@ -84,6 +88,8 @@ pub(crate) struct TerraformDriver<'a> {
     pub(super) workspace: TerraformWorkspace,
     pub(super) backend: StateBackend,
     pub(super) bucket: StateBucket,
+    /// Limits every plan of the desired resources.
+    pub(super) repair_scope: Option<RepairScope>,
     pub(super) began: Instant,
     deadline: Instant,
     /// `None` in a stage of a command that already holds the lock.
@@ -124,6 +130,13 @@ impl<'a> TerraformDriver<'a> {
 
         let mut connected = match setup.kvnode {
             BinaryUse::Required(path) => target.connect(session, path).await?,
+            BinaryUse::Recorded => {
+                let connected = target.connect_with_recorded_programs(session).await?;
+                let AwsConnection { cloud, caller, .. } = &connected;
+                Box::pin(BinarySelector { session, target, cloud, account: &caller.account }.download_recorded())
+                    .await?;
+                connected
+            }
             BinaryUse::None => target.connect_without_binary(session).await?,
         };
         connected.engine = AwsEngine::Terraform;
@@ -151,7 +164,18 @@ impl<'a> TerraformDriver<'a> {
         }
 
         let deadline = began + setup.timeout.unwrap_or(DEFAULT_TIMEOUT);
-        Ok(Self { session, target, connected, workspace, backend, bucket, began, deadline, _lock: lock })
+        Ok(Self {
+            session,
+            target,
+            connected,
+            workspace,
+            backend,
+            bucket,
+            repair_scope: None,
+            began,
+            deadline,
+            _lock: lock,
+        })
     }
 
     pub(crate) fn account(&self) -> &str {
@@ -267,10 +291,15 @@ impl<'a> TerraformDriver<'a> {
         self.workspace.write_imports(&missing_from_state).map_err(failed)?;
 
         let replaced = infra::terraform::instances_to_replace(&compared, &state, outdated);
+        let targets = self.repair_scope.as_ref().map_or(&[][..], |scope| &scope.targets);
         let planning = self.with_progress("plan", NO_RESOURCE_COUNT, async |control| {
-            self.workspace.plan_changes(PlanMode::Everything, &replaced, control).await
+            self.workspace.plan_changes(&replaced, targets, control).await
         });
         let file = planning.await?;
+        if let Some(excess) = self.repair_scope.as_ref().and_then(|scope| scope.find_excess(&file.changes)) {
+            let message = format!("the repair needs a person, because Terraform would also change {}", excess.address);
+            return Err(CommandError::new(Exit::Findings, message).hint("to see the changes: kvctl cluster plan"));
+        }
 
         let mut stale_addresses = infra::terraform::find_replaced_by_hand(&compared, &file.changes);
         let all_existing = infra::terraform::find_orphans(&compared, &[]);

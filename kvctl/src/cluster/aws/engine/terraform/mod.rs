@@ -16,6 +16,7 @@ mod output;
 pub(crate) mod plan;
 pub(crate) mod preview;
 mod progress;
+pub(crate) mod repair;
 mod state_file;
 pub(crate) mod unlock;
 pub(crate) mod up;

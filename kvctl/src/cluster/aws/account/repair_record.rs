@@ -1,0 +1,44 @@
+//! What `up --repair-only` must know about earlier commands. It is part of the cluster's state in AWS.
+//!
+//! A terminated instance looks the same whether it has failed or `down` has begun. A missing target looks the same
+//! whether a repair has stopped or the node is out for maintenance.
+
+use std::collections::BTreeSet;
+
+use infra::topology::NodeName;
+use serde::{Deserialize, Serialize};
+
+use super::binaries;
+use super::state_dir::{DAEMON_FILE, save_json};
+use crate::cluster::aws_target::AwsTarget;
+use crate::error::CommandError;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RepairRecord {
+    /// Whether `down` has begun, and no plain `up` has brought the cluster back since.
+    pub(crate) is_down: bool,
+    /// Whether a repair with `--refresh-image` was interrupted.
+    pub(crate) is_refreshing: bool,
+    /// The nodes on which a repair is working.
+    pub(crate) unfinished: BTreeSet<NodeName>,
+}
+
+impl RepairRecord {
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(crate) fn load(target: &AwsTarget) -> Result<Self, CommandError> {
+        Ok(binaries::load(target)?.repairs)
+    }
+
+    pub(crate) fn save(self, target: &AwsTarget) -> Result<(), CommandError> {
+        let mut record = binaries::load(target)?;
+        if record.repairs == self {
+            return Ok(());
+        }
+        record.repairs = self;
+        save_json(&target.dir, DAEMON_FILE, &record)
+    }
+}
