@@ -77,6 +77,7 @@ pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) 
         (!options.replacements.instances.is_empty(), "--replace-instance", "leave it out"),
         (!options.replacements.volumes.is_empty(), "--replace-volume", "leave it out"),
         (options.replacements.refresh_image, "--refresh-image", "leave it out"),
+        (options.repair_only, "--repair-only", "give the cluster's file with -f, or leave it out"),
         (options.accept_outage && target.request.node_settings().is_none(), "--accept-outage of up", "leave it out"),
         (options.skip_preflight, "--skip-preflight", "leave it out"),
     ];

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::failure::{self, CommandStage};
+use super::repair_record::RepairRecord;
 use super::state_dir::{DAEMON_FILE, load_json, save_json};
 use crate::cluster::aws_target::{AwsTarget, MAX_SETTINGS_BYTES, NODE_SETTINGS_FILE};
 use crate::cluster::lifecycle::node_settings::RecordedSettings;
@@ -79,6 +80,8 @@ pub(super) struct DaemonRecord {
     /// The id of each node's data volume, which is here for the same reason. Releases up to 0.6.0 may drop it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) volumes: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "RepairRecord::is_empty")]
+    pub(super) repairs: RepairRecord,
 }
 
 /// The nodes that have received the latest binary or settings, possibly in several rolls.
@@ -160,6 +163,23 @@ pub(crate) fn is_downloaded(target: &AwsTarget, binary: &Path) -> bool {
     binary == Program::Kvnode.download_path(target)
 }
 
+/// The programs that the cluster's state names. Their files exist only after [`BinarySelector::download_recorded`].
+pub(super) struct RecordedPrograms {
+    pub(super) kvnode: Option<HashedBinary>,
+    pub(super) kvctl: Option<HashedBinary>,
+    pub(super) prometheus: Option<HashedBinary>,
+}
+
+pub(super) fn recorded_programs(target: &AwsTarget) -> Result<RecordedPrograms, CommandError> {
+    let DaemonRecord { sha256, kvctl_sha256, prometheus_sha256, .. } = load(target)?;
+    let with_path = |program: Program, digest: Option<String>| Some((program.download_path(target), digest?));
+    Ok(RecordedPrograms {
+        kvnode: with_path(Program::Kvnode, sha256),
+        kvctl: with_path(Program::Kvctl, kvctl_sha256),
+        prometheus: with_path(Program::Prometheus, prometheus_sha256),
+    })
+}
+
 /// Selects the binaries for new instances, and downloads those that only the cluster's bucket has.
 pub(crate) struct BinarySelector<'a> {
     pub(crate) session: &'a Session,
@@ -219,6 +239,22 @@ impl BinarySelector<'_> {
         })?;
         let digest = material::hash_file(&path)?;
         Ok(Some((path, digest)))
+    }
+
+    /// Downloads the [`RecordedPrograms`].
+    pub(crate) async fn download_recorded(&self) -> Result<(), CommandError> {
+        let DaemonRecord { sha256, kvctl_sha256, prometheus_sha256, .. } = load(self.target)?;
+        let digests =
+            [(Program::Kvnode, sha256), (Program::Kvctl, kvctl_sha256), (Program::Prometheus, prometheus_sha256)];
+        for (program, digest) in digests {
+            if let Some(digest) = digest
+                && self.download(program, &digest).await?.is_none()
+            {
+                let message = format!("the cluster's {} is missing from its bucket, or damaged", program.file_name());
+                return Err(CommandError::failed(message).hint("to upload it again: kvctl cluster up"));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the kvnode that the cluster runs, from this machine or else from the cluster's bucket. If neither has
