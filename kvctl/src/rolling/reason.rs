@@ -116,7 +116,7 @@ impl UnsafeReason {
         match self {
             Self::NoRing => "form the ring: kvctl cluster up".to_owned(),
             Self::Silent { node, .. } => {
-                format!("bring {node} back: kvctl cluster up, or kvctl rolling-restart --node {node}")
+                format!("bring {node} back: kvctl node start {node}, or kvctl cluster up")
             }
             Self::NotReady { node, .. } => {
                 format!("see the log of {node}: kvctl logs; restart it alone: kvctl rolling-restart --node {node}")

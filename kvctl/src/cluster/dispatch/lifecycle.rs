@@ -83,7 +83,7 @@ pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) 
     ];
     refuse_foreign_options(provider, &options.tools, &aws_only)?;
     require_admin_token(&session, target)?;
-    if !options.dry_run && options.plan.is_none() {
+    if !options.dry_run && !options.repair_only && options.plan.is_none() {
         session.has_resumed_settings = Box::pin(resume_settings(&session, target)).await?;
     }
 

@@ -80,6 +80,7 @@ fn node_is_done_only_if_its_command_has_succeeded() {
         let mut saved = journal(&mut world, RollChange::default(), budget);
         saved.patch = Some(HostPatch { exec: Some("upgrade".to_owned()), reboot: true });
 
+        let mut outcomes = Vec::new();
         for run in 0..30 {
             let point = [KillPoint::BeforeWriting, KillPoint::BeforeActing, KillPoint::AfterActing][run % 3];
             let kill = (run < 6).then(|| (u32::try_from(rng.below(60)).expect("small"), point));
@@ -100,11 +101,12 @@ fn node_is_done_only_if_its_command_has_succeeded() {
             if outcome == Some(RollOutcome::Done) {
                 break;
             }
+            outcomes.push(outcome);
             world.now += 70_000;
         }
 
         world.now += 70_000;
-        assert_eq!(saved.done.len(), world.nodes.len(), "seed {seed}");
+        assert_eq!(saved.done.len(), world.nodes.len(), "seed {seed}: {outcomes:?} {:?}", saved.batch);
         assert_eq!(violations(&world), [""; 0], "seed {seed}");
     }
     assert!(failures > SEEDS / 2, "only {failures} commands failed");

@@ -334,7 +334,7 @@ mod tests {
         let away = UnsafeReason::Silent { node: name("a1"), why: "its process 41233 is gone".to_owned() };
         insta::assert_snapshot!(rendered(&[], &RollOutcome::Refused { reasons: vec![away.clone()] }), @r"
         REFUSED  a1 does not answer: its process 41233 is gone
-                 bring a1 back: kvctl cluster up, or kvctl rolling-restart --node a1
+                 bring a1 back: kvctl node start a1, or kvctl cluster up
                  nothing was changed
         exit 13
         ");
