@@ -176,10 +176,14 @@ impl BatchNode {
         Self { node: node.clone(), process, incarnation: incarnations.max().unwrap_or(0) }
     }
 
-    /// Updates the identity just before the restart. Values that cannot be observed are kept.
+    /// Updates the identity just before the restart. Values that cannot be observed are kept, unless they are stale.
     pub(super) fn refresh(&mut self, observation: &ClusterObservation) {
         let current = Self::of(&self.node, observation);
-        self.process = current.process.or(self.process.take());
+
+        // A silent node with a newer incarnation may have restarted by itself. That must not pass for the roll's restart.
+        if current.process.is_some() || current.incarnation > self.incarnation {
+            self.process = current.process;
+        }
         self.incarnation = self.incarnation.max(current.incarnation);
     }
 }

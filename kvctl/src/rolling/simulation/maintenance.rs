@@ -106,7 +106,7 @@ fn node_is_done_only_if_its_command_has_succeeded() {
         }
 
         world.now += 70_000;
-        assert_eq!(saved.done.len(), world.nodes.len(), "seed {seed}: {outcomes:?} {:?}", saved.batch);
+        assert_eq!(saved.done.len(), world.nodes.len(), "seed {seed}: {outcomes:?}");
         assert_eq!(violations(&world), [""; 0], "seed {seed}");
     }
     assert!(failures > SEEDS / 2, "only {failures} commands failed");
