@@ -37,7 +37,7 @@ pub(crate) struct SettingsPlan {
     /// The nodes that do not certainly run the new settings.
     pub(crate) restart: Vec<NodeName>,
     /// The reason for each node whose settings could not be read.
-    unread: BTreeMap<NodeName, String>,
+    pub(crate) unread: BTreeMap<NodeName, String>,
 }
 
 /// One setting's change from one value. `None` stands for kvnode's default.

@@ -61,12 +61,14 @@ pub(super) async fn roll_out_settings(command: AwsCommand<'_>, up: &UpOptions) -
         return Ok(false);
     }
 
+    // As in `plan`, a silent agent is no reason to restart a node that was launched or last rolled with these settings.
+    let recorded = binaries::recorded_settings(target)?;
+    let assumed = Some(&recorded.values);
     let observe = async || Ok(find_instances(session, target, &RollChange::default()).await?.settings().await);
-    let rollout = SettingsRollout { session, dir: &target.dir, declared, accept_outage: up.accept_outage };
+    let rollout = SettingsRollout { session, dir: &target.dir, declared, assumed, accept_outage: up.accept_outage };
     let has_rolled =
         rollout.run(observe, async |options| Box::pin(roll(session, target, Some(transaction), options)).await).await?;
 
-    let recorded = binaries::recorded_settings(target)?;
     if !recorded.is_declared || recorded.values != *declared {
         transaction.lock().await?;
         binaries::record_declared_settings(target, declared)?;

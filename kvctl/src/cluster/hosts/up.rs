@@ -113,7 +113,8 @@ async fn roll_out_settings(
     let Some(declared) = options.request.node_settings() else { return Ok(false) };
     let recorded = options.request.without_changes();
     let observe = async || Ok(service::observe_settings(ssh, target.hosts.hosts()).await);
-    let rollout = SettingsRollout { session, dir: &target.dir, declared, accept_outage: options.accept_outage };
+    let rollout =
+        SettingsRollout { session, dir: &target.dir, declared, assumed: None, accept_outage: options.accept_outage };
     rollout.run(observe, async |roll| disruptions::rolling_restart(session, &recorded, roll).await).await
 }
 

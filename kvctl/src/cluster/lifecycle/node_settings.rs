@@ -77,6 +77,8 @@ pub(crate) struct SettingsRollout<'a> {
     pub(crate) session: &'a Session,
     pub(crate) dir: &'a ClusterDir,
     pub(crate) declared: &'a NodeSettings,
+    /// The settings that a node is taken to have if it cannot be read. Without them, such a node must restart.
+    pub(crate) assumed: Option<&'a NodeSettings>,
     pub(crate) accept_outage: bool,
 }
 
@@ -90,13 +92,15 @@ impl SettingsRollout<'_> {
         observe: impl AsyncFnOnce() -> Result<ObservedSettings, CommandError>,
         roll: impl AsyncFn(&RollOptions) -> Result<Exit, CommandError>,
     ) -> Result<bool, CommandError> {
-        let Self { session, dir, declared, accept_outage } = *self;
+        let Self { session, dir, declared, assumed, accept_outage } = *self;
         let has_resumed = finish_interrupted(session, dir, &roll).await? || session.has_resumed_settings;
 
         let file = save_declared(dir, declared)?;
-        let nothing_assumed = None;
-        let plan = SettingsPlan::between(&observe().await?, declared, nothing_assumed);
+        let plan = SettingsPlan::between(&observe().await?, declared, assumed);
         if plan.restart.is_empty() {
+            for (node, why) in &plan.unread {
+                session.ui.warn(format!("warning: the settings of {node} were not compared with node_settings: {why}"));
+            }
             return Ok(has_resumed);
         }
 

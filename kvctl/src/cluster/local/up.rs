@@ -99,7 +99,7 @@ async fn roll_out_settings(session: &Session, request: &ClusterRequest, up: &UpO
         Ok(observe_settings(&dir, &saved, &topology))
     };
     let dir = &session.folder(&request.cluster_name()?);
-    let rollout = SettingsRollout { session, dir, declared, accept_outage: up.accept_outage };
+    let rollout = SettingsRollout { session, dir, declared, assumed: None, accept_outage: up.accept_outage };
     rollout.run(observe, async |options| disruptions::rolling_restart(session, request, options).await).await
 }
 
