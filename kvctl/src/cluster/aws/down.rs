@@ -2,13 +2,13 @@
 //!
 //! [`take_down`] holds the order of operations: list, ask, delete, check that nothing is left. Only resources with the
 //! cluster's tag, or inside such a resource, are deleted. Volumes are kept without `--delete-data`. A bucket with
-//! backups, and a volume that may be somebody's copy, are always kept. A second call resumes.
+//! backups, and a volume that may be a copy, are always kept. A second call resumes.
 
 use kvnode_runtime::clock;
 
 use super::account::failure::{self, CommandStage};
 use super::account::repair_record::RepairRecord;
-use super::account::volumes;
+use super::account::{binaries, volumes};
 use super::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
 use super::engine::sdk::down::SdkRemoval;
 use super::engine::terraform::down::TerraformRemoval;
@@ -74,7 +74,7 @@ async fn take_down(
         transaction.lock().await?;
         volumes::record_observed(target, &removal.observed)?;
         // The first deletion publishes this. A scheduled repair would otherwise undo a `down` that stops halfway.
-        RepairRecord { is_down: true, ..RepairRecord::default() }.save(target)?;
+        binaries::record_repairs(target, RepairRecord { is_down: true, ..RepairRecord::default() })?;
     }
 
     let result = Box::pin(delete_resources(command, &engine, &proposal, removal, delete_data)).await;

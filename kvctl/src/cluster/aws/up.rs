@@ -192,7 +192,7 @@ async fn finish<'a>(
     // The nodes may begin to store data even if the wait for them fails, so the cluster is recorded as started first.
     let awaits_first_start = false;
     binaries::record_first_start(target, awaits_first_start)?;
-    RepairRecord::default().save(target)?;
+    binaries::record_repairs(target, RepairRecord::default())?;
     let endpoint = connected.endpoint(target, stage).await?;
     target.save_state(session, &connected.caller, connected.engine, endpoint.clone())?;
     let starts_sharing_secrets = false;

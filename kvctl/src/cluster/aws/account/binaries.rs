@@ -81,7 +81,7 @@ pub(super) struct DaemonRecord {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) volumes: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "RepairRecord::is_empty")]
-    pub(super) repairs: RepairRecord,
+    repairs: RepairRecord,
 }
 
 /// The nodes that have received the latest binary or settings, possibly in several rolls.
@@ -123,6 +123,18 @@ pub(crate) fn record_first_start(target: &AwsTarget, is_first_start: bool) -> Re
         save_settings(target, settings)?;
     }
     save_json(&target.dir, DAEMON_FILE, &DaemonRecord { is_first_start, ..record })
+}
+
+pub(crate) fn recorded_repairs(target: &AwsTarget) -> Result<RepairRecord, CommandError> {
+    Ok(load(target)?.repairs)
+}
+
+pub(crate) fn record_repairs(target: &AwsTarget, repairs: RepairRecord) -> Result<(), CommandError> {
+    let record = load(target)?;
+    if record.repairs == repairs {
+        return Ok(());
+    }
+    save_json(&target.dir, DAEMON_FILE, &DaemonRecord { repairs, ..record })
 }
 
 /// Returns the digest of the cluster's binary, unless there is none for the instances' architecture.

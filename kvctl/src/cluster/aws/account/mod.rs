@@ -2,7 +2,7 @@
 //!
 //! `state_dir` names the cluster's local files, and `failure` turns failed calls into errors. `binaries` selects the
 //! programs for the instances, `connection` opens the account, and `placement` fits the nodes into an existing VPC.
-//! `volumes` records which volume each node uses, and `repair_record` what a scheduled repair must know.
+//! `volumes` records which volume each node uses. `repair_record` is the state of scheduled repairs.
 
 pub(super) mod binaries;
 pub(super) mod connection;

@@ -1,4 +1,4 @@
-//! What `up --repair-only` must know about earlier commands. It is part of the cluster's state in AWS.
+//! The record of earlier commands that `up --repair-only` needs. It is part of the cluster's state in AWS.
 //!
 //! A terminated instance looks the same whether it has failed or `down` has begun. A missing target looks the same
 //! whether a repair has stopped or the node is out for maintenance.
@@ -7,11 +7,6 @@ use std::collections::BTreeSet;
 
 use infra::topology::NodeName;
 use serde::{Deserialize, Serialize};
-
-use super::binaries;
-use super::state_dir::{DAEMON_FILE, save_json};
-use crate::cluster::aws_target::AwsTarget;
-use crate::error::CommandError;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -27,18 +22,5 @@ pub(crate) struct RepairRecord {
 impl RepairRecord {
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-
-    pub(crate) fn load(target: &AwsTarget) -> Result<Self, CommandError> {
-        Ok(binaries::load(target)?.repairs)
-    }
-
-    pub(crate) fn save(self, target: &AwsTarget) -> Result<(), CommandError> {
-        let mut record = binaries::load(target)?;
-        if record.repairs == self {
-            return Ok(());
-        }
-        record.repairs = self;
-        save_json(&target.dir, DAEMON_FILE, &record)
     }
 }

@@ -34,7 +34,6 @@ use crate::state::{self, read_bounded};
 pub(super) use self::engine::{StageEngine, StageScope, StagesOutcome};
 pub(super) use self::preview::NodeChangePreview;
 pub(super) use self::repair::{latest_image, observe_nodes};
-pub(super) use self::stages::ignoring_first_ctrl_c;
 
 /// Holds the [`TransitionState`] while a change is not finished.
 const FILE: &str = super::account::state_dir::TRANSITION_FILE;

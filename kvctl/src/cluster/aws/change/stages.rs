@@ -23,7 +23,6 @@ use crate::provider::aws::roll::AwsRollDriver;
 use crate::rolling::change::RollChange;
 use crate::rolling::driver::RollDriver;
 use crate::rolling::observation::NodeObservation;
-use crate::session::{Interruption, Session};
 
 /// Interval between polls of starting nodes. Each poll sends a command to every SSM agent.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -182,7 +181,7 @@ impl NodeChange<'_> {
             self.await_nodes(&instances, started, engine, boots).await?;
         }
 
-        let uninterruptible = ignoring_first_ctrl_c(session);
+        let uninterruptible = replace::ignoring_first_ctrl_c(session);
         let command = AwsCommand { session: &uninterruptible, ..command };
 
         let interrupted_nodes = replace::nodes_in_progress(&target.dir)?;
@@ -280,11 +279,4 @@ impl NodeChange<'_> {
             done = wait => done,
         }
     }
-}
-
-/// Returns the session for one replacement, which must not stop halfway and leave a node without an instance.
-pub(crate) fn ignoring_first_ctrl_c(session: &Session) -> Session {
-    let mut session = session.clone();
-    session.interruption = Interruption::default();
-    session
 }

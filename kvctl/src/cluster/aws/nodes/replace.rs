@@ -24,7 +24,7 @@ use crate::rolling::observation::ClusterObservation;
 use crate::rolling::order;
 use crate::runner::rolling::journal_file::REPLACEMENT_ID_PREFIX;
 use crate::runner::rolling::{drive, journal_file, output, unfinished_error};
-use crate::session::Session;
+use crate::session::{Interruption, Session};
 use crate::state::ClusterDir;
 
 /// The hint for resuming a replacement.
@@ -54,6 +54,13 @@ pub(crate) fn discard_journal(dir: &ClusterDir) -> Result<(), CommandError> {
         journal_file::remove(dir);
     }
     Ok(())
+}
+
+/// Returns the session for one replacement, which must not stop halfway and leave a node without an instance.
+pub(crate) fn ignoring_first_ctrl_c(session: &Session) -> Session {
+    let mut session = session.clone();
+    session.interruption = Interruption::default();
+    session
 }
 
 /// Replaces the instances of `outdated` one at a time, after finishing any interrupted replacement. The `replace`

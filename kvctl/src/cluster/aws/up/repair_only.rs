@@ -44,7 +44,7 @@ pub(super) struct Repairer<'a> {
 pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &UpOptions) -> Result<Exit, CommandError> {
     let AwsCommand { session, target, .. } = command;
     let _lock = target.dir.lock()?;
-    let record = RepairRecord::load(target)?;
+    let record = binaries::recorded_repairs(target)?;
     if record.is_down {
         return Err(refusal(&format!("`cluster down` has been run on {}", target.name)));
     }
@@ -78,7 +78,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
         current.plan = observe::until_settled(command, connected, DURING_REPAIR).await?;
     }
 
-    Box::pin(report.add_differences(repairer, &current, &repairs)).await;
+    Box::pin(report.add_differences(target, connected, &current, &repairs)).await;
     report.print(session)
 }
 
@@ -116,7 +116,7 @@ impl Repairer<'_> {
         let facts = RepairFacts {
             retired: retired.map_err(|failure| failure::from_call(&failure, &target.network, DURING_REPAIR))?,
             outdated,
-            unfinished: RepairRecord::load(target)?.unfinished,
+            unfinished: binaries::recorded_repairs(target)?.unfinished,
             volumes: volumes::recorded(target)?,
         };
         Ok(NodeRepairs::decide(&self.connected.managed_resources(), observed, &facts))
@@ -125,7 +125,7 @@ impl Repairer<'_> {
     /// Applies `change` to the record, and publishes it under the lock if that makes a difference.
     pub(super) async fn update_record(&self, change: impl FnOnce(&mut RepairRecord)) -> Result<(), CommandError> {
         let AwsCommand { target, transaction, .. } = self.command;
-        let before = RepairRecord::load(target)?;
+        let before = binaries::recorded_repairs(target)?;
         let mut record = before.clone();
         change(&mut record);
         if record == before {
@@ -133,7 +133,7 @@ impl Repairer<'_> {
         }
 
         transaction.lock().await?;
-        record.save(target)?;
+        binaries::record_repairs(target, record)?;
         transaction.publish().await
     }
 

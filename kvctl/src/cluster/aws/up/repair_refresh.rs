@@ -96,7 +96,7 @@ impl Repairer<'_> {
         })
         .await?;
 
-        let uninterruptible = change::ignoring_first_ctrl_c(session);
+        let uninterruptible = replace::ignoring_first_ctrl_c(session);
         let repairer = Repairer { command: AwsCommand { session: &uninterruptible, ..self.command }, ..*self };
         let replace_node = async |node: &NodeName| Box::pin(repairer.replace(node, outdated)).await;
         let timeout = self.options.timeout.unwrap_or(FIRST_BOOT_TIMEOUT);

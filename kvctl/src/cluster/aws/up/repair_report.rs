@@ -8,8 +8,7 @@ use infra::plan::{NodeRepairs, RepairAction};
 use infra::topology::NodeName;
 use serde::Serialize;
 
-use super::repair_only::Repairer;
-use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::nodes::maintenance::{MaintenanceNotice, MaintenanceReport};
 use crate::cluster::aws::resources::observe::ObservedPlan;
 use crate::cluster::aws::resources::overview::print_result;
@@ -34,7 +33,8 @@ impl RepairReport {
     /// Adds the skipped nodes, the differences from the specification, and the failures that EC2 reports.
     pub(super) async fn add_differences(
         &mut self,
-        repairer: Repairer<'_>,
+        target: &AwsTarget,
+        connected: &AwsConnection,
         current: &ObservedPlan,
         repairs: &NodeRepairs,
     ) {
@@ -49,8 +49,7 @@ impl RepairReport {
         // A replacement has two steps with the same reason.
         self.left.dedup();
 
-        let clients = repairer.connected.cloud.clients();
-        let maintenance = MaintenanceReport::read(clients, &repairer.command.target.network, &current.observed).await;
+        let maintenance = MaintenanceReport::read(connected.cloud.clients(), &target.network, &current.observed).await;
         let failures = maintenance.notices.into_iter().filter(MaintenanceNotice::is_failure);
         self.left.extend(failures.map(|notice| notice.message));
     }
