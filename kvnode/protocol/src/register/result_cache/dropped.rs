@@ -12,7 +12,7 @@ use super::{CACHE_RETENTION, CacheGeneration, GENERATION_DURATION, ResultQuery};
 /// Bounds the memory of all periods, which then last for 80 000 results per second.
 const MAX_BYTES: usize = 64_000_000;
 
-/// What a cache knows of a key's results that it has dropped early.
+/// The ranges and slots of one key's results that a cache has dropped early.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DroppedResults {
     /// The serial ranges whose slots are all known.
