@@ -16,7 +16,7 @@ use crate::resource::{Kind, Spec, VolumeAttachment};
 pub struct DataVolumes {
     /// The id of each node's volume.
     pub own: BTreeMap<String, String>,
-    /// The other volumes. They may be somebody else's, so kvctl never deletes them.
+    /// The other volumes. They may be copies that a person keeps, so kvctl never deletes them.
     pub unproven: Vec<UnprovenVolume>,
 }
 

@@ -15,7 +15,7 @@ use crate::observed::{ObservedCluster, ObservedResource};
 use crate::resource::{Alarm, DesiredResource, Kind, Reference, ResourceKey, Spec};
 use crate::topology::NodeName;
 
-/// What a repair must know besides the observation.
+/// The inputs of a repair besides the observation.
 #[derive(Debug, Clone, Default)]
 pub struct RepairFacts {
     /// Ids of the instances that EC2 has stopped.

@@ -1,6 +1,6 @@
 //! Checks the `node_settings` of cluster.yaml, and converts them to and from a kvnode configuration file.
 //!
-//! Every provider rolls that file out as it does one from `rolling-restart --config`. Its first line tells them apart.
+//! Every provider rolls that file out as it does one from `rolling-restart --config`. Only its first line differs.
 
 use std::path::Path;
 

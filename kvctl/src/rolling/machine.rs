@@ -35,7 +35,7 @@ pub enum RollDecision {
     End(RollOutcome),
 }
 
-/// What a run does to its nodes.
+/// The operation that a run performs on its nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RollGoal {
     Restart,

@@ -30,7 +30,7 @@ impl From<NodeSettings> for LoadedSettings {
     }
 }
 
-/// What new settings change. The default changes nothing.
+/// The changes that new settings make. The default changes nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct SettingsPlan {
     changes: Vec<SettingChange>,

@@ -140,7 +140,7 @@ fn finding(check: &Check, row: &ReachabilityRow, stop: &FlowBlockage) -> Finding
     let subject = FindingSubject { kind: Some(kind), id: stop.id.clone(), name: String::new() };
     let fingerprint_item = format!("{from}/{to}/{}", service_label(&stop.packet));
     let severity = if stop.is_diverted {
-        // The packets may arrive. The checks of the network judge the route itself.
+        // The packets may arrive. The checks of the network evaluate the route itself.
         Severity::Info
     } else if row.extra {
         // A flow from a user's extra rule in cluster.yaml matters less, because no replica depends on it.

@@ -64,7 +64,7 @@ pub struct HostsRollDriver {
     /// The new shared settings.
     settings: Option<SharedSettings>,
     certificates: bool,
-    /// What takes the place of a plain restart.
+    /// The patch that replaces a plain restart.
     patch: Option<HostPatch>,
     /// How long a host may take to report the result of its patch.
     patch_timeout: Duration,

@@ -28,7 +28,7 @@ pub(crate) const REPLACEMENT_ID_PREFIX: &str = "replace-";
 
 /// A roll that has left a journal on this machine. It is the JSON field `unfinished_roll`.
 ///
-/// It may still be running. Only its lock would tell, and taking that could make another command fail.
+/// It may still be running. Only its lock would show that, and taking that could make another command fail.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct UnfinishedRoll {
     /// `None` if the journal cannot be read.

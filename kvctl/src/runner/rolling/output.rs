@@ -57,7 +57,7 @@ pub(super) struct RollResult<'a> {
     pub(super) change: Option<&'a ChangeReview>,
 }
 
-/// What a dry run has found.
+/// The result of a dry run.
 #[derive(Serialize)]
 pub(super) struct RollPreview {
     pub(super) reasons: Vec<UnsafeReason>,
@@ -111,7 +111,7 @@ pub(super) fn print_result(
     let (verdict, tone) = verdict_label(exit, outcome);
     let seconds = result.elapsed.unwrap_or_default().as_secs_f64();
 
-    // Programs see a change that the check rejects as one that the canary rolls back. Only the text tells them apart.
+    // Programs see a change that the check rejects as one that the canary rolls back. Only the text differs.
     let (label, text) = match change.and_then(ChangeReview::rejection) {
         Some(why) if result.elapsed.is_none() => {
             ("REJECTED", [why, UNCHANGED].join("\n").replace('\n', INDENTED_NEWLINE))

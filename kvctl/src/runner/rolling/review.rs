@@ -15,7 +15,7 @@ use crate::rolling::journal::RollJournal;
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::settings::SettingsPlan;
 
-/// What a roll changes, and the result of its check. It is the JSON field `change`.
+/// A roll's change, and the result of its check. It is the JSON field `change`.
 #[derive(Debug, Serialize)]
 pub(super) struct ChangeReview {
     version: Option<VersionChange>,
@@ -25,7 +25,7 @@ pub(super) struct ChangeReview {
     patch: Option<HostPatch>,
     /// Why the change would fail.
     rejected: Option<String>,
-    /// What could not be checked, and why.
+    /// The parts that could not be checked, with the reason.
     unchecked: Option<String>,
 }
 

@@ -266,6 +266,11 @@ pub(crate) fn repair_and_patch(cluster: &RunningAwsCluster<'_>) {
     cluster.assert_replaced_one_at_a_time(3);
     assert_eq!(before.missing_in(&bed.inventory()).len(), 3);
     assert_refusal(bed, &schedule.run(refresh, Vec::new()), 0, &["nothing to repair"]);
+
+    // Terraform's state has the schedule's paths of the programs, so a person's `up` uploads them once more.
+    let patched = bed.inventory();
+    cluster.kvctl(UP, 0);
+    assert_eq!(patched.missing_in(&bed.inventory()), [""; 0]);
     cluster.assert_converged("a1 b1 c1");
     bed.assert_nothing_denied();
 }
