@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use infra::observed::ObservedCluster;
 use infra::plan::{NodeRepairs, RepairAction, RepairFacts, StepAction};
 use infra::provider::aws::find_retired_instances;
+use infra::resource::Kind;
 use infra::topology::NodeName;
 
 use super::repair_report::RepairReport;
@@ -74,7 +75,10 @@ pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
     if options.replacements.refresh_image || record.is_refreshing {
         Box::pin(repairer.refresh_image(&current, &mut report)).await?;
     }
-    if !report.repairs.is_empty() && !options.dry_run {
+
+    // The first observation is older than any renewal or repair.
+    let may_have_renewed = current.plan.steps.iter().any(|step| step.kind() == Kind::Certificate);
+    if !options.dry_run && (may_have_renewed || !report.repairs.is_empty()) {
         current.plan = observe::until_settled(command, connected, DURING_REPAIR).await?;
     }
 
