@@ -1,6 +1,6 @@
 //! Tests the decision over all combinations of a node's state, its volume's, and drift elsewhere.
 //!
-//! Each plan is applied to the model of the cloud, and checked by the resources that have changed.
+//! Each plan is applied to the model of the cloud, and the test checks which resources have changed.
 
 use super::*;
 use crate::network::NetworkSpec;
