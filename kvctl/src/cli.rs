@@ -261,7 +261,7 @@ mod tests {
           cluster          Create, inspect and stop clusters
           verify           Check a cluster's network and resources against its specification
           rolling-restart  Restart or upgrade nodes one at a time, without downtime
-          node             List, add, drain, replace and remove nodes
+          node             List, add, drain, replace, remove, stop and start nodes
           ring             Inspect partition placement; abort, resume or force a ring change
           repair           Compare all replicas now and repair differences (anti-entropy)
           compact          Garbage-collect deleted keys now to free their disk space
@@ -336,8 +336,9 @@ mod tests {
               --restore-from <SRC>  Rebuild a lost cluster from a backup file, directory or S3 URL
               --identity <FILE>     File with the age private key of that backup; may be repeated
               --start-empty         If the cluster has lost all its data, start it without any
-              --accept-outage       Replace instances all at once, and remove nodes even if the ring cannot
-                                    be changed (aws)
+              --accept-outage       Roll out node_settings with one or two replicas; in aws, also replace
+                                    instances all at once, and remove nodes even if the ring cannot be
+                                    changed
               --skip-preflight      Do not check permissions, quotas, zones and images first (aws)
               --accept-risk         Move data even to a node that is down or too small, and replace a volume
                                     even if that may lose data
@@ -354,6 +355,8 @@ mod tests {
               --replace-instance <NODE>  Give this node a new instance, and keep its volume
               --replace-volume <NODE>    Delete this node's volume and instance, and rebuild its data
               --refresh-image            Replace instances that lack the latest image, one at a time
+              --repair-only              Only replace terminated instances, start retired ones and renew
+                                         certificates; safe on a schedule (exit 10: a person is needed)
 
         Layout:
           -f, --file <CLUSTER.YAML>  Cluster specification file, or `-` for standard input; options override
@@ -391,20 +394,26 @@ mod tests {
         insta::assert_snapshot!(help(&["rolling-restart"]), @r"
         Restart or upgrade nodes one at a time, without downtime
 
-        Usage: kvctl rolling-restart [OPTIONS]
+        Usage: kvctl rolling-restart [OPTIONS] [NAME]
+
+        Arguments:
+          [NAME]  Name of the cluster [default: that of the context, or local]
 
         Options:
+          -f, --file <CLUSTER.YAML>       Specification file that identifies the cluster; its changes are
+                                          not applied
               --node <NODE>               Restart only this node; may be repeated
               --zone <ZONE>               Restart only the nodes of this zone; may be repeated
               --max-unavailable <N|zone>  How many nodes of one zone may be down at once, or `zone` for all
                                           of them [default: 1]
-              --dry-run                   Show the restart order and the replicas that stay available,
-                                          without restarting (exit 0: safe, 13: would be refused)
+              --dry-run                   Check the change and show the restart order, without restarting
+                                          (exit 13: the cluster is unsafe or the change is rejected; an
+                                          unfinished roll is only a warning)
               --resume                    Resume an unfinished rolling restart
               --abandon                   Abandon an unfinished rolling restart: put drained nodes back in
                                           service and restart no others
-              --timeout <DURATION>        Time limit for each step of a restarted node's return to service
-                                          [default: 5m]
+              --timeout <DURATION>        Time limit for each step of a restarted node's return to service;
+                                          --exec and --reboot together are one step [default: 5m]
               --dwell <DURATION>          How long a node must stay healthy before the next one is
                                           restarted; 0s skips the latency check [default: 3s]
               --accept-outage             Allow keys with one or two replicas to be unavailable while their
@@ -415,6 +424,11 @@ mod tests {
               --upgrade <PATH>  Upgrade to this kvnode binary
               --config <FILE>   Switch to this kvnode configuration file
               --certs           Issue new certificates, signed by the same CA
+
+        Patching (hosts):
+              --exec <COMMAND>  Run this shell command as root on each host, while its node is stopped; a
+                                failure stops the roll
+              --reboot          Reboot each host, after the command of --exec
 
         Global options:
               --state-dir <DIR>  Directory for cluster state and contexts [env: KVCTL_STATE_DIR] [default:

@@ -23,6 +23,8 @@ const GUESSES: &[(&str, &str)] = &[
     ("login", "context add"),
     ("config", "context"),
     ("defrag", "compact --reclaim"),
+    ("start", "cluster up"),
+    ("stop", "cluster down NAME"),
     ("upgrade", "rolling-restart --upgrade PATH"),
     ("cluster upgrade", "rolling-restart --upgrade PATH"),
     ("cluster restart", "rolling-restart"),
@@ -32,8 +34,6 @@ const GUESSES: &[(&str, &str)] = &[
     ("cluster delete", "cluster down NAME --delete-data"),
     ("cluster destroy", "cluster down NAME --delete-data"),
     ("node restart", "rolling-restart --node NODE"),
-    ("node stop", "node drain NODE --dry-run"),
-    ("node start", "cluster up"),
     ("node status", "node list"),
 ];
 
@@ -54,7 +54,7 @@ const SYNONYMS: &[(&[&str], &[&str])] = &[
 
 /// The commands that stop nodes, or delete or overwrite something.
 const DESTRUCTIVE: &str = "abort decommission delete destroy down drain force-recover node-loss partition pause put \
-    replace restore revoke rolling-restart unlock unprotect zone-loss";
+    replace restore revoke rolling-restart stop unlock unprotect zone-loss";
 
 /// Replaces clap's suggestion, which goes by spelling, if the unknown command has a known meaning.
 pub(super) fn add_suggestions(mut error: clap::Error, grammar: &Command, arguments: &[OsString]) -> clap::Error {
@@ -185,7 +185,7 @@ mod tests {
             ("member list", "node list"),
             ("cluster create", "cluster up"),
             ("cluster stop", "cluster down NAME"),
-            ("node stop a1", "node drain NODE --dry-run"),
+            ("stop", "cluster down NAME"),
             ("rm greeting", "kv delete"),
             ("terraform deploy", "terraform apply"),
             ("cluster logs", "logs"),
@@ -209,7 +209,8 @@ mod tests {
         let mut words: Vec<&str> = groups().flat_map(Command::get_subcommands).map(Command::get_name).collect();
         words.extend(SYNONYMS.iter().flat_map(|(guesses, _)| guesses.iter().copied()));
 
-        let harmful = ["cluster down", "kv delete", "node decommission", "token revoke", "terraform destroy"];
+        let harmful =
+            ["cluster down", "kv delete", "node decommission", "node stop", "token revoke", "terraform destroy"];
         for group in groups().map(Command::get_name) {
             for word in &words {
                 for command in suggest(grammar, &[group, word]) {
