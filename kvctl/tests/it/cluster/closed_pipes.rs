@@ -97,6 +97,8 @@ const OTHER_PROVIDERS: &[Row] = &[
 
 const NODES: &[Row] = &[
     ("rolling-restart --dwell 0s -o jsonl", 0),
+    ("node stop b1", 0),
+    ("node start b1", 0),
     ("drill zone-loss b --dry-run", 0),
     ("drill partition b --dry-run", 0),
     ("drill pause b1 --dry-run", 0),
