@@ -15,6 +15,9 @@ use super::process;
 
 /// Maximum bytes read from one table, about 100 000 sockets.
 const MAX_TABLE_BYTES: u64 = 16 * 1024 * 1024;
+/// The kernel resumes a UDP table at a row's number, so it skips or repeats a row if another socket closes or opens during
+/// the read. Such a table is read this many times.
+const UDP_TABLE_READS: usize = 4;
 /// The socket tables in `/proc`. Systems without IPv6 lack its tables.
 const TABLES: [SocketTable; 4] = [
     SocketTable { path: "/proc/net/tcp", udp: false, must_exist: true },
@@ -32,7 +35,19 @@ struct SocketTable {
     must_exist: bool,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+impl SocketTable {
+    /// Returns each listening socket that any of the reads found, once.
+    fn read_rows(&self) -> io::Result<BTreeSet<SocketRow>> {
+        let reads = if self.udp { UDP_TABLE_READS } else { 1 };
+        let mut rows = BTreeSet::new();
+        for _ in 0..reads {
+            rows.extend(parse(&read(self.path)?, self.udp));
+        }
+        Ok(rows)
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SocketRow {
     address: SocketAddr,
     udp: bool,
@@ -49,7 +64,7 @@ impl SocketRow {
 /// The socket that keeps others from binding `address`. Tables that cannot be read are skipped.
 pub(super) fn find_conflicting_socket(address: SocketAddrV4, udp: bool) -> Option<BoundSocket> {
     let mut tables = TABLES.iter().filter(|table| table.udp == udp);
-    let row = tables.find_map(|table| parse(&read(table.path).ok()?, udp).find(|row| row.blocks(address)))?;
+    let row = tables.find_map(|table| table.read_rows().ok()?.into_iter().find(|row| row.blocks(address)))?;
     resolve_socket_owners(vec![row]).pop()
 }
 
@@ -59,11 +74,11 @@ pub(super) fn find_conflicting_socket(address: SocketAddrV4, udp: bool) -> Optio
 /// A table cannot be read.
 pub fn list_bound_sockets(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<Vec<BoundSocket>> {
     let mut rows = Vec::new();
-    for SocketTable { path, udp, must_exist } in TABLES {
-        match read(path) {
-            Ok(text) => rows.extend(parse(&text, udp).filter(|row| matches_any(row.address.ip(), addresses))),
-            Err(error) if !must_exist && error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(io::Error::new(error.kind(), format!("{path}: {error}"))),
+    for table in TABLES {
+        match table.read_rows() {
+            Ok(found) => rows.extend(found.into_iter().filter(|row| matches_any(row.address.ip(), addresses))),
+            Err(error) if !table.must_exist && error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(io::Error::new(error.kind(), format!("{}: {error}", table.path))),
         }
     }
     Ok(resolve_socket_owners(rows))
@@ -192,6 +207,30 @@ mod tests {
         assert!(
             list_bound_sockets(&BTreeSet::new()).expect("Linux").iter().all(|one| one.address.ip().is_unspecified())
         );
+    }
+
+    #[test]
+    fn each_socket_is_listed_once_while_others_open_and_close() {
+        let bind = || UdpSocket::bind("127.0.0.1:0").expect("bound");
+        // Several pages of the table, because rows get lost between pages.
+        let sockets: Vec<UdpSocket> = (0..100).map(|_| bind()).collect();
+        let table = TABLES.iter().find(|table| table.udp).expect("a UDP table");
+
+        std::thread::scope(|scope| {
+            let reader = scope.spawn(|| {
+                for _ in 0..100 {
+                    let rows = table.read_rows().expect("Linux");
+                    for socket in &sockets {
+                        let address = socket.local_addr().expect("bound");
+                        assert_eq!(rows.iter().filter(|row| row.address == address).count(), 1, "{address}");
+                    }
+                }
+            });
+            while !reader.is_finished() {
+                let _passing = bind();
+                kvnode_runtime::clock::pause_thread(std::time::Duration::from_millis(2));
+            }
+        });
     }
 
     const TABLE: &str = "\
