@@ -218,8 +218,17 @@ fn refusal_lines(purpose: RollPurpose, reasons: &[UnsafeReason]) -> Vec<String> 
         _ => reason.remedy(),
     };
 
+    let is_silent = |name: &NodeName| {
+        reasons.iter().any(|reason| matches!(reason, UnsafeReason::Silent { node, .. } if node == name))
+    };
+    // The remedy for a silent node also restores the quorum.
+    let needs_remedy = |reason: &&UnsafeReason| match reason {
+        UnsafeReason::Quorum { missing, .. } => missing.is_empty() || !missing.iter().all(is_silent),
+        _ => true,
+    };
+
     let mut lines: Vec<String> = reasons.iter().map(ToString::to_string).collect();
-    for remedy in reasons.iter().map(remedy) {
+    for remedy in reasons.iter().filter(needs_remedy).map(remedy) {
         if !lines.contains(&remedy) {
             lines.push(remedy);
         }
@@ -323,6 +332,21 @@ mod tests {
         let exit = roll_exit_code(end, journal.is_untouched());
         let text = render_result(RollPurpose::RollingRestart, &journal, &tally, end, 21.4);
         format!("{}  {text}\nexit {}", verdict_label(exit, end).0, exit as u8)
+    }
+
+    #[test]
+    fn a_silent_node_that_costs_the_quorum_gets_one_remedy() {
+        let remedies = |silent: &str| {
+            let missing = vec![name("a1")];
+            let reasons = [
+                UnsafeReason::Silent { node: name(silent), why: "connection refused".to_owned() },
+                UnsafeReason::Quorum { nodes: vec![name("b1")], partitions: 1, left: 1, of: 3, needed: 2, missing },
+            ];
+            let lines = refusal_lines(RollPurpose::RollingRestart, &reasons);
+            lines.into_iter().filter(|line| line.starts_with("bring")).collect::<Vec<_>>()
+        };
+        assert_eq!(remedies("a1"), ["bring a1 back: kvctl node start a1, or kvctl cluster up"]);
+        assert_eq!(remedies("c1").len(), 2);
     }
 
     #[test]
