@@ -126,7 +126,7 @@ async fn plan_or_apply(
 
     let purpose = PlacementPurpose::for_up(options.dry_run, options.plan.is_some());
     let target = &Box::pin(place_in_vpc(session, target, purpose)).await?;
-    super::account::binaries::check_declared_settings(target)?;
+    super::account::daemon_record::check_declared_settings(target)?;
     let spec = target.network.draft();
     partitions::warn_if_too_few(session, spec.partitions, spec.replicas, spec.zones.iter().map(|zone| zone.nodes));
     if !options.dry_run {

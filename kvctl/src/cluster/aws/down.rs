@@ -8,7 +8,7 @@ use kvnode_runtime::clock;
 
 use super::account::failure::{self, CommandStage};
 use super::account::repair_record::RepairRecord;
-use super::account::{binaries, volumes};
+use super::account::{daemon_record, volumes};
 use super::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
 use super::engine::sdk::down::SdkRemoval;
 use super::engine::terraform::down::TerraformRemoval;
@@ -74,7 +74,7 @@ async fn take_down(
         transaction.lock().await?;
         volumes::record_observed(target, &removal.observed)?;
         // The first deletion publishes this. A scheduled repair would otherwise undo a `down` that stops halfway.
-        binaries::record_repairs(target, RepairRecord { is_down: true, ..RepairRecord::default() })?;
+        daemon_record::record_repairs(target, RepairRecord { is_down: true, ..RepairRecord::default() })?;
     }
 
     let result = Box::pin(delete_resources(command, &engine, &proposal, removal, delete_data)).await;

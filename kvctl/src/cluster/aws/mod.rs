@@ -20,8 +20,8 @@ mod status;
 mod up;
 mod verify;
 
-pub(super) use account::binaries::recorded_settings;
 pub(super) use account::connection::resolve;
+pub(super) use account::daemon_record::recorded_settings;
 pub(super) use account::placement::suggest_network;
 pub(super) use command::{adopt, down, plan, recorded_network, status, terraform_step as terraform, up};
 pub(crate) use engine::terraform::preview::plan as terraform_preview;

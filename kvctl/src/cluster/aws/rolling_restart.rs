@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use infra::topology::NodeName;
 
-use super::account::binaries;
 use super::account::connection::{AwsTarget, resolve};
+use super::account::daemon_record;
 use super::nodes::replace;
 use super::nodes::roll_driver::find_instances;
 use super::state::{self, AwsCommand, SecretUse, Transaction, in_transaction};
@@ -62,7 +62,7 @@ pub(super) async fn roll_out_settings(command: AwsCommand<'_>, up: &UpOptions) -
     }
 
     // As in `plan`, a silent agent is no reason to restart a node that was launched or last rolled with these settings.
-    let recorded = binaries::recorded_settings(target)?;
+    let recorded = daemon_record::recorded_settings(target)?;
     let assumed = Some(&recorded.values);
     let observe = async || Ok(find_instances(session, target, &RollChange::default()).await?.settings().await);
     let rollout = SettingsRollout { session, dir: &target.dir, declared, assumed, accept_outage: up.accept_outage };
@@ -71,7 +71,7 @@ pub(super) async fn roll_out_settings(command: AwsCommand<'_>, up: &UpOptions) -
 
     if !recorded.is_declared || recorded.values != *declared {
         transaction.lock().await?;
-        binaries::record_declared_settings(target, declared)?;
+        daemon_record::record_declared_settings(target, declared)?;
     }
     Ok(has_rolled)
 }
@@ -117,7 +117,7 @@ async fn roll(
     let mut result = Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change.clone()).await;
     // `up` rolls only the nodes that differ, and records the settings itself.
     if restarts_nodes && options.purpose == RollPurpose::RollingRestart && matches!(result, Ok(Exit::Ok)) {
-        result = binaries::record_roll(session, target, &change, &rolled).map(|()| Exit::Ok);
+        result = daemon_record::record_roll(session, target, &change, &rolled).map(|()| Exit::Ok);
     }
 
     // The instances are cleaned up after a failure too. The change's files stay while the roll can be resumed.

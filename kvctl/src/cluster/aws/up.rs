@@ -15,7 +15,7 @@ use kvnode_runtime::clock;
 use super::account::connection::AwsConnection;
 use super::account::failure::{CommandStage, DURING_UP};
 use super::account::repair_record::RepairRecord;
-use super::account::{binaries, volumes};
+use super::account::{daemon_record, volumes};
 use super::change::StagesOutcome;
 use super::engine::interface::{Engine, UpSummary};
 use super::engine::sdk::up::SdkEngine;
@@ -146,7 +146,7 @@ async fn warn_of_cost_if_half_built<T>(
     connected: &AwsConnection,
     result: Result<T, CommandError>,
 ) -> Result<T, CommandError> {
-    if result.is_err() && binaries::is_first_start(command.target).unwrap_or_default() {
+    if result.is_err() && daemon_record::is_first_start(command.target).unwrap_or_default() {
         return warn_of_cost_on_failure(command, connected, result).await;
     }
     result
@@ -191,8 +191,8 @@ async fn finish<'a>(
 
     // The nodes may begin to store data even if the wait for them fails, so the cluster is recorded as started first.
     let awaits_first_start = false;
-    binaries::record_first_start(target, awaits_first_start)?;
-    binaries::record_repairs(target, RepairRecord::default())?;
+    daemon_record::record_first_start(target, awaits_first_start)?;
+    daemon_record::record_repairs(target, RepairRecord::default())?;
     let endpoint = connected.endpoint(target, stage).await?;
     target.save_state(session, &connected.caller, connected.engine, endpoint.clone())?;
     let starts_sharing_secrets = false;

@@ -10,7 +10,7 @@ use infra::plan::{DataVolumes, Plan, UnprovenVolume};
 use infra::resource::{DesiredResource, Kind, ROLE_TAG, Spec};
 use infra::topology::NodeName;
 
-use super::binaries;
+use super::daemon_record;
 use super::state_dir::{DAEMON_FILE, save_json};
 use crate::cluster::aws_target::AwsTarget;
 use crate::error::CommandError;
@@ -24,7 +24,7 @@ fn identified(plan: &Plan) -> impl Iterator<Item = (&String, &String)> {
 
 /// Returns the id of the volume that each node last used.
 pub(crate) fn recorded(target: &AwsTarget) -> Result<BTreeMap<String, String>, CommandError> {
-    Ok(binaries::load(target)?.volumes)
+    Ok(daemon_record::load(target)?.volumes)
 }
 
 /// Divides the observed volumes into the nodes' own and possible copies.
@@ -43,7 +43,7 @@ pub(crate) fn record_observed(target: &AwsTarget, observed: &ObservedCluster) ->
 }
 
 fn record_ids(target: &AwsTarget, ids: impl IntoIterator<Item = (String, String)>) -> Result<(), CommandError> {
-    let mut record = binaries::load(target)?;
+    let mut record = daemon_record::load(target)?;
     let before = record.volumes.clone();
     record.volumes.extend(ids);
     if record.volumes == before { Ok(()) } else { save_json(&target.dir, DAEMON_FILE, &record) }
@@ -74,7 +74,7 @@ pub(crate) fn describe_unproven(UnprovenVolume { node, id }: &UnprovenVolume) ->
 
 /// Gives the desired volumes their recorded ids. Without a readable record, a plan refuses to choose among copies.
 pub(super) fn with_recorded_ids(target: &AwsTarget, mut desired: Vec<DesiredResource>) -> Vec<DesiredResource> {
-    let recorded = binaries::load(target).unwrap_or_default().volumes;
+    let recorded = daemon_record::load(target).unwrap_or_default().volumes;
     for resource in &mut desired {
         if let Spec::Volume(volume) = &mut resource.spec {
             volume.recorded_id = recorded.get(&resource.key.role).cloned();
@@ -90,7 +90,7 @@ pub(crate) fn warn_of_exchanges(
     observed: &ObservedCluster,
     plan: &Plan,
 ) -> Result<(), CommandError> {
-    let recorded = binaries::load(target)?.volumes;
+    let recorded = daemon_record::load(target)?.volumes;
     let volumes = DataVolumes::of(observed, &recorded);
     for (node, id) in identified(plan).filter(|(_, id)| volumes.is_unproven(id)) {
         let earlier = recorded.get(node).map_or("an empty one", String::as_str);

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use infra::observed::ObservedCluster;
 
-use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::aws::account::daemon_record;
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws_target::{MAX_SETTINGS_BYTES, saved_spec_file};
 use crate::error::CommandError;
@@ -56,7 +56,7 @@ pub(crate) async fn preview_settings(
         return Ok(SettingsPlan::initial(declared));
     }
 
-    let recorded = binaries::recorded_settings(target)?.values;
+    let recorded = daemon_record::recorded_settings(target)?.values;
     let mut settings = find_instances(session, target, &RollChange::default()).await?.settings().await;
     for (node, instance) in instances::instance_ids(observed, &target.network) {
         if instance.is_none() {

@@ -8,8 +8,8 @@ use infra::observed::{ObservedCluster, ObservedResource, ResourceStatus};
 use infra::resource::{Bucket, Kind};
 
 use super::backups;
-use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::daemon_record;
 use crate::cluster::aws::state;
 use crate::cluster::lifecycle::lost_data::LostData;
 use crate::error::CommandError;
@@ -33,12 +33,15 @@ fn has_trace(target: &AwsTarget, observed: &ObservedCluster) -> Result<bool, Com
 /// Whether the cluster has served and has no usable volume. An incomplete observation proves no loss.
 pub(crate) fn is_lost(target: &AwsTarget, observed: &ObservedCluster) -> Result<bool, CommandError> {
     let has_data = existing(observed, Kind::Volume).any(|it| !matches!(it.condition, ResourceStatus::Failed { .. }));
-    Ok(!has_data && observed.unseen.is_empty() && has_trace(target, observed)? && !binaries::is_first_start(target)?)
+    Ok(!has_data
+        && observed.unseen.is_empty()
+        && has_trace(target, observed)?
+        && !daemon_record::is_first_start(target)?)
 }
 
-/// Marks a new cluster until [`binaries::record_first_start`] ends that. Call this before the state is first published.
+/// Marks a new cluster until [`daemon_record::record_first_start`] ends that. Call this before the state is first published.
 pub(crate) fn mark_if_new(target: &AwsTarget, observed: &ObservedCluster) -> Result<(), CommandError> {
-    if has_trace(target, observed)? { Ok(()) } else { binaries::record_first_start(target, true) }
+    if has_trace(target, observed)? { Ok(()) } else { daemon_record::record_first_start(target, true) }
 }
 
 /// Fails if the data is lost, unless the operator has chosen an empty start or a restore (exit 13).

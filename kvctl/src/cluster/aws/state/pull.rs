@@ -15,8 +15,8 @@ use super::bundle::{self, CA_FILE, FileSet, MOVED_NOTICE, StateBundle, TOKENS};
 use super::cache::{self, CachedVersions, ParameterRevision, REVISION_FILE};
 use super::record::{ClusterConfig, EncryptedSecrets, StateFiles, decrypt, digest};
 use super::remote::RemoteState;
-use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::{AwsTarget, resolve};
+use crate::cluster::aws::account::daemon_record;
 use crate::cluster::aws::account::state_dir::{self, UNDELIVERED_FILE, load_json, save_json};
 use crate::cluster::request::ClusterRequest;
 use crate::context::{AwsEngine, AwsLocation};
@@ -198,7 +198,7 @@ impl RemoteState {
     async fn record_newest_binary(&self, cluster: &AwsTarget) -> Result<(), CommandError> {
         let bucket = self.target.network.bucket(&self.connected.caller.account);
         match self.connected.cloud.newest_binary(&bucket).await {
-            Ok(newest) => binaries::record_binary(cluster, newest.as_deref()),
+            Ok(newest) => daemon_record::record_binary(cluster, newest.as_deref()),
             // A later step reports a bucket that is foreign or cannot be read.
             Err(failure) if matches!(failure.class, FailureClass::Denied | FailureClass::Invalid) => Ok(()),
             Err(failure) => Err(self.call_error(&failure)),

@@ -12,8 +12,8 @@ use tokio::sync::Mutex;
 use super::cache;
 use super::pull::SecretUse;
 use super::remote::{LockStatus, RemoteState};
-use crate::cluster::aws::account::binaries;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget, resolve};
+use crate::cluster::aws::account::daemon_record;
 use crate::cluster::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -209,8 +209,8 @@ impl Transaction {
     pub(crate) async fn record_up(&self, connected: &AwsConnection, starts_sharing: bool) -> Result<(), CommandError> {
         let mut remote = self.remote.lock().await;
         let binary_digest = &connected.binary.1;
-        binaries::record_binary(&remote.target, Some(binary_digest))?;
-        binaries::record_job_programs(&remote.target, connected.job_digests())?;
+        daemon_record::record_binary(&remote.target, Some(binary_digest))?;
+        daemon_record::record_job_programs(&remote.target, connected.job_digests())?;
 
         if starts_sharing {
             Self::start_sharing(&mut remote).await?;

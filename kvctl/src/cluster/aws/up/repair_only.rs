@@ -15,7 +15,7 @@ use super::repair_report::RepairReport;
 use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::account::repair_record::RepairRecord;
-use crate::cluster::aws::account::{binaries, volumes};
+use crate::cluster::aws::account::{daemon_record, volumes};
 use crate::cluster::aws::change;
 use crate::cluster::aws::engine::terraform;
 use crate::cluster::aws::nodes::boot::{BootMonitor, FIRST_BOOT_TIMEOUT};
@@ -45,7 +45,7 @@ pub(super) struct Repairer<'a> {
 pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &UpOptions) -> Result<Exit, CommandError> {
     let AwsCommand { session, target, .. } = command;
     let _lock = target.dir.lock()?;
-    let record = binaries::recorded_repairs(target)?;
+    let record = daemon_record::recorded_repairs(target)?;
     if record.is_down {
         return Err(refusal(&format!("`cluster down` has been run on {}", target.name)));
     }
@@ -100,7 +100,7 @@ impl Repairer<'_> {
 
     fn refuse_unfinished_change(&self, observed: &ObservedCluster) -> Result<(), CommandError> {
         let target = self.command.target;
-        if binaries::is_first_start(target)? || change::is_unfinished(target, observed)? {
+        if daemon_record::is_first_start(target)? || change::is_unfinished(target, observed)? {
             return Err(refusal(&format!("a `cluster up` of {} is unfinished", target.name)));
         }
         match journal_file::load(&target.dir)? {
@@ -120,7 +120,7 @@ impl Repairer<'_> {
         let facts = RepairFacts {
             retired: retired.map_err(|failure| failure::from_call(&failure, &target.network, DURING_REPAIR))?,
             outdated,
-            unfinished: binaries::recorded_repairs(target)?.unfinished,
+            unfinished: daemon_record::recorded_repairs(target)?.unfinished,
             volumes: volumes::recorded(target)?,
         };
         Ok(NodeRepairs::decide(&self.connected.managed_resources(), observed, &facts))
@@ -129,7 +129,7 @@ impl Repairer<'_> {
     /// Applies `change` to the record, and publishes it under the lock if that makes a difference.
     pub(super) async fn update_record(&self, change: impl FnOnce(&mut RepairRecord)) -> Result<(), CommandError> {
         let AwsCommand { target, transaction, .. } = self.command;
-        let before = binaries::recorded_repairs(target)?;
+        let before = daemon_record::recorded_repairs(target)?;
         let mut record = before.clone();
         change(&mut record);
         if record == before {
@@ -137,7 +137,7 @@ impl Repairer<'_> {
         }
 
         transaction.lock().await?;
-        binaries::record_repairs(target, record)?;
+        daemon_record::record_repairs(target, record)?;
         transaction.publish().await
     }
 

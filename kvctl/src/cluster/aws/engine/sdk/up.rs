@@ -16,7 +16,7 @@ use super::DEFAULT_TIMEOUT;
 use super::plan::render;
 use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::account::failure::{self, CommandStage, DURING_UP, UP_COMMAND};
-use crate::cluster::aws::account::{binaries, volumes};
+use crate::cluster::aws::account::{daemon_record, volumes};
 use crate::cluster::aws::change::{StageEngine, StageScope, StagesOutcome};
 use crate::cluster::aws::engine::interface::{Engine, UpSummary};
 use crate::cluster::aws::nodes::boot::BootMonitor;
@@ -116,7 +116,7 @@ impl<'a> SdkEngine<'a> {
             Err(error) if only_awaits_targets() => {
                 // The nodes may begin to serve and store data without another `up`, so the cluster is no longer new.
                 let is_first_start = false;
-                binaries::record_first_start(self.command.target, is_first_start)?;
+                daemon_record::record_first_start(self.command.target, is_first_start)?;
                 Err(error.hint("to see why a node is not serving: kvctl logs"))
             }
             Err(error) => Err(error),
