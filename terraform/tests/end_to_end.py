@@ -145,11 +145,13 @@ class World:
                     if not any(to["VpcId"] in default for to in one["Attachments"])]
         parameters = [page for pages in self.ssm.get_paginator("describe_parameters").paginate()
                       for page in pages["Parameters"] if not page["Name"].startswith("/aws/")]
+        addresses = ec2.describe_addresses()["Addresses"]
         return {
             "vpcs": ours(ec2.describe_vpcs()["Vpcs"]),
             "subnets": ours(ec2.describe_subnets()["Subnets"]),
             "internet gateways": len(gateways),
-            "addresses": len(ec2.describe_addresses()["Addresses"]),
+            "addresses": len([one for one in addresses if "ServiceManaged" not in one]),
+            "addresses of load balancers": len([one for one in addresses if "ServiceManaged" in one]),
             "nat gateways": len(nats),
             "route tables": ours(ec2.describe_route_tables()["RouteTables"]),
             "security groups": ours(ec2.describe_security_groups()["SecurityGroups"]),
@@ -194,7 +196,7 @@ EXPECTED = {
     "vpcs": 1, "subnets": 6, "internet gateways": 1, "addresses": 3, "nat gateways": 3, "route tables": 5,
     "security groups": 4, "network acls": 3, "endpoints": 1, "flow logs": 1, "instances": 3, "snapshots": 0,
     "load balancers": 1, "target groups": 1, "certificates": 1, "roles": 2, "profiles": 1, "log groups": 1,
-    "parameters": 9, "buckets": 2,
+    "parameters": 9, "buckets": 2, "addresses of load balancers": 3,
 }
 
 
