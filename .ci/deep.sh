@@ -14,6 +14,7 @@
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
 #   upgrade     from 0.6.0 and back; the tests and clients since 0.3.0  ~30   kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the long emulator tests       ~25   infra/src/provider/aws
+#   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/cluster/aws, infra/src/provider/aws
 #   terraform   Terraform's engine: up, down, adoption, interruptions   ~35   terraform, infra/src/terraform
 #   terraform-changes  changes of nodes, drift and policies with it     ~25   the same, and kvctl/src/cluster/aws
 #   modules     each module, and terraform/ by hand                     ~20   terraform
@@ -74,11 +75,12 @@ marked() {
 prepare() {
     build="--workspace --no-default-features"
     case $1 in
-    aws | terraform | terraform-changes | opentofu | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
+    aws | aws-commands | terraform | terraform-changes | opentofu | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
     machines | whole-aws | takeover | arm) build=--workspace && sh .ci/hosts.sh ;;
     hosts | dist) sh .ci/hosts.sh ;;
     esac
-    case $1 in terraform | terraform-changes | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
+    case $1 in aws-commands | terraform | terraform-changes | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
+    case $1 in aws-commands) sh .ci/try-aws.sh --install ;; esac
 }
 
 run() {
@@ -145,10 +147,6 @@ run() {
         ;;
     sweep) KVSTORE_DEEP=1 tests -E 'binary(aws) & test(sweep::)' ;;
     mixtures) export KVCTL_SEEDS="$(size 200)" ;;
-    machines)
-        export KVSTORE_DEEP=1
-        tests -E 'binary(hosts) & test(playbooks_bootstrap_operate_and_decommission_hosts)'
-        ;;
     hosts) sh .ci/hosts-deep.sh ;;
     clients) export NEXTEST_TEST_THREADS=1 ;;
     locks)
@@ -179,7 +177,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws terraform terraform-changes modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws aws-commands terraform terraform-changes modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -201,7 +199,7 @@ for part; do
     dist) needed="buildah jq micromamba" ;;
     portable) needed="debootstrap micromamba terraform ip tc readelf strip" ;;
     page) needed=chromium ;;
-    terraform | terraform-changes | modules) needed=terraform ;;
+    aws-commands | terraform | terraform-changes | modules) needed=terraform ;;
     whole-aws | takeover) needed="terraform haproxy nft" ;;
     *) needed= ;;
     esac

@@ -29,10 +29,14 @@ isolate() {
     exec ${detach:+setsid} unshare --net ${user:+--map-root-user} "$python" "$ci/loopback.py" "$python" "$ci/supervise.py" "$@"
 }
 [ "${NEXTEST_TEST_GROUP:-}" = emulator ] || isolate "$@"
-case " $*" in *" conformance::"*) ;; *) isolate "$@" ;; esac
+case $NEXTEST_TEST_NAME in
+commands::safeguards::*) isolate "$@" ;;
+commands::* | conformance::* | drift::* | network::* | verify::*) ;;
+*) isolate "$@" ;;
+esac
 
-# An emulator takes seconds to start, and nextest runs each test in its own process. The many short conformance tests
-# of one slot therefore share an emulator and its namespace. It exits when nextest does.
+# An emulator takes seconds to start, and nextest runs each test in its own process. Tests that start no daemon therefore
+# share the emulator and the namespace of their slot. The emulator exits when nextest does.
 slot=$target/nextest/emulator-$NEXTEST_RUN_ID-$NEXTEST_TEST_GROUP_SLOT
 if ! [ -s "$slot.port" ] || ! nsenter --target "$(cat "$slot.pid")" --net ${user:+--user --preserve-credentials} true; then
     mkdir -p "$target/nextest"

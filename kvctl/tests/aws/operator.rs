@@ -84,6 +84,7 @@ fn fetch_dashboard_data(bed: &AwsTestBed) -> String {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn nodes_in_aws_are_reached_through_session_manager() {
     if !testkit::requires("curl") {
         return;

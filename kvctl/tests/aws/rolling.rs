@@ -12,6 +12,7 @@ use crate::instances::{
 };
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn rolling_upgrade_runs_through_ssm_agents() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     write_daemon_wrapper(&bed.file("bin/kvnode"), 1);

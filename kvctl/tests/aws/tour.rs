@@ -111,6 +111,7 @@ fn tour_runs_as_printed_with_real_nodes() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn tour_runs_as_printed_where_user_namespaces_are_forbidden() {
     if !is_installed() {
         return;
@@ -124,6 +125,7 @@ fn tour_runs_as_printed_where_user_namespaces_are_forbidden() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn leaving_the_shell_stops_running_nodes() {
     if !is_installed() {
         return;

@@ -77,9 +77,9 @@ fn kvctl_manages_hosts_behind_a_bastion_and_nat() {
     }
 }
 
-/// One scenario with many steps, because booting and bootstrapping for each would take minutes. The slowest steps need
-/// `KVSTORE_DEEP=1`.
+/// One scenario with many steps, because booting and bootstrapping for each would take minutes.
 #[test]
+#[ignore = "deep: machines"]
 fn playbooks_bootstrap_operate_and_decommission_hosts() {
     if !can_run() {
         return;
@@ -91,12 +91,10 @@ fn playbooks_bootstrap_operate_and_decommission_hosts() {
     steps::firewall_admits_only_expected_sources(&cluster);
     steps::prometheus_sees_the_nodes(&cluster);
     steps::a_power_cut_is_survived(&mut cluster);
-    if std::env::var("KVSTORE_DEEP").is_ok_and(|value| value == "1") {
-        steps::a_second_run_changes_nothing(&cluster);
-        steps::a_new_certificate_needs_no_restart(&cluster);
-        steps::firewall_lockout_is_rolled_back(&cluster);
-        steps::an_upgrade_goes_node_by_node(&cluster);
-    }
+    steps::a_second_run_changes_nothing(&cluster);
+    steps::a_new_certificate_needs_no_restart(&cluster);
+    steps::firewall_lockout_is_rolled_back(&cluster);
+    steps::an_upgrade_goes_node_by_node(&cluster);
     steps::bundles_hold_no_secret(&cluster);
     steps::decommissioning_leaves_nothing(&cluster, &before);
 }

@@ -38,6 +38,7 @@ fn lock_and_prepare_cluster() -> Option<(MutexGuard<'static, ()>, MachineCluster
 }
 
 #[test]
+#[ignore = "deep: machines"]
 fn user_data_forms_cluster_that_survives_reboot_and_replacement() {
     let Some((_guard, cluster)) = lock_and_prepare_cluster() else { return };
     let mut machines = cluster.boot_all();

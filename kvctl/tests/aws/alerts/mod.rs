@@ -70,6 +70,7 @@ fn failed_up_leaves_no_alarm_muted() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn new_alarms_warm_up_and_undeliverable_alerts_are_reported() {
     let Some(bed) = AwsTestBed::start() else { return };
     let client = bed.client();

@@ -101,6 +101,7 @@ fn stop_for_five_minutes(instances: &[EmulatedInstance], stopped: usize) -> Vec<
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn alarms_fire_for_faults_but_not_for_a_roll() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     // The stand-ins' volumes are directories on this machine's disk, however full that is.

@@ -12,6 +12,7 @@ use crate::instances::{EmulatedInstance, bed_with_node_addresses};
 const BOUNDARY: &str = "arn:aws:iam::123456789012:policy/boundary";
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn only_a_retired_peer_is_started_and_an_earlier_boundary_keeps_the_metrics() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let client = bed.client();

@@ -52,6 +52,7 @@ pub(crate) fn check_upgrade(bed: &AwsTestBed, kvctl: impl Fn(&str) -> KvctlRun) 
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn cluster_of_release_0_5_works_under_its_policies_and_is_upgraded() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "alerts: ops@example.com\n");

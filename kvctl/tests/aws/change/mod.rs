@@ -20,6 +20,7 @@ pub(crate) const LARGER_INSTANCE_TYPE: &str = "instance_type: m6i.xlarge";
 const OTHER_IMAGE: &str = "image: /aws/service/ami-amazon-linux-latest/al2023-ami-kernel-6.1-x86_64";
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn node_joins_ring_after_launch_and_leaves_before_termination() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let cluster = RunningAwsCluster::start(&bed);

@@ -91,6 +91,7 @@ pub(crate) fn refresh_image(cluster: &RunningAwsCluster<'_>) {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn hung_instance_and_failed_volume_are_replaced() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let cluster = RunningAwsCluster::start(&bed);

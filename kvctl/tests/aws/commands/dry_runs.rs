@@ -38,6 +38,7 @@ fn assert_dry_runs_match(bed: &AwsTestBed) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn dry_runs_match_real_requests_under_deny_policy() {
     let Some(bed) = AwsTestBed::start() else { return };
     let mut policy = bed.enforce_policy_parts(crate::harness::ALL_POLICY_PARTS, "");
@@ -71,6 +72,7 @@ fn skip_preflight_avoids_denied_dry_runs() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn an_instance_terminated_at_launch_is_reported_with_ec2s_reason() {
     let Some(bed) = AwsTestBed::start() else { return };
     let key = "arn:aws:kms:us-east-1:123456789012:key/disabled";

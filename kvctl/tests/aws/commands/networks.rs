@@ -174,6 +174,7 @@ fn an_existing_or_shared_vpc_is_left_as_it_was() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn nat_none_uses_vpc_endpoints_instead_of_gateways() {
     let Some(bed) = AwsTestBed::start() else { return };
     check_without_internet(&bed, "sdk", |line| bed.kvctl(line));

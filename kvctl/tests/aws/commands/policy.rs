@@ -64,12 +64,14 @@ pub(crate) fn check_optional_services(bed: &AwsTestBed, engine: &str, kvctl: imp
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn parts_cover_optional_services() {
     let Some(bed) = AwsTestBed::start() else { return };
     check_optional_services(&bed, "sdk", |line| bed.kvctl(line));
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn each_part_covers_its_commands() {
     let Some(bed) = AwsTestBed::start() else { return };
     check_parts(&bed, "sdk", |line| bed.kvctl(line));

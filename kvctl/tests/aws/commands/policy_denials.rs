@@ -156,6 +156,7 @@ fn create_neighbours(bed: &AwsTestBed) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn another_teams_resources_and_a_second_cluster_are_left_alone() {
     let Some(bed) = AwsTestBed::start() else { return };
     let requests = create_neighbours(&bed);

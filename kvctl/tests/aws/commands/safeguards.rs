@@ -36,6 +36,7 @@ pub(crate) fn count_timers(bed: &AwsTestBed) -> [usize; 2] {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn backups_and_alerts_are_created_repaired_and_removed_without_nat() {
     let Some(bed) = AwsTestBed::start() else { return };
     let client = bed.client();
@@ -94,6 +95,7 @@ fn init_switches_backups_on_which_need_a_kvctl_for_the_instances() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn up_without_a_local_kvctl_keeps_that_of_the_nodes() {
     let Some(bed) = AwsTestBed::start() else { return };
     let (kind, file) = other_architecture();
@@ -141,6 +143,7 @@ fn jobs_are_switched_on_and_off_on_instances_of_an_earlier_release() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn prometheus_is_checked_uploaded_and_kept_for_other_machines() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "prometheus: server\n");

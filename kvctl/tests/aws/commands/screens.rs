@@ -27,6 +27,7 @@ fn drift(bed: &AwsTestBed) -> String {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn plan_up_status_and_verify_fit_one_screen_and_down_names_everything() {
     let Some(bed) = AwsTestBed::start() else { return };
     for columns in WIDTHS {

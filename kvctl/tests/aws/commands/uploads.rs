@@ -19,6 +19,7 @@ fn count_unfinished_uploads(bed: &AwsTestBed) -> usize {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn a_large_program_is_uploaded_in_parts_that_are_retried_singly() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.client().enforce(OPERATOR_ACCESS_KEY, &released_policy());

@@ -118,6 +118,7 @@ fn copy_of_a_volume_is_never_deleted() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn repair_outlasts_a_growing_volume_and_a_policy_that_cannot_be_detached() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, ONE_NODE);

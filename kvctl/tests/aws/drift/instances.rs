@@ -4,6 +4,7 @@ use super::DriftCall::{Ec2, Wait};
 use super::{DriftCase, check_all};
 
 #[test]
+#[ignore = "deep: aws"]
 fn plan_reverts_instance_drift() {
     check_all(&EDITS);
 }

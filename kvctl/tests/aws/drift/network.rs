@@ -9,6 +9,7 @@ fn plan_reverts_vpc_drift() {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn plan_reverts_route_and_gateway_drift() {
     check_all(&ROUTING_EDITS);
 }

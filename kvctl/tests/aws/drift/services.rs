@@ -4,11 +4,13 @@ use super::DriftCall::{Elb, Iam, Json, S3, Wait};
 use super::{DriftCall, DriftCase, check_all};
 
 #[test]
+#[ignore = "deep: aws"]
 fn plan_reverts_log_iam_bucket_and_secret_drift() {
     check_all(&SERVICE_EDITS);
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn plan_reverts_load_balancer_drift() {
     check_all(&BALANCER_EDITS);
 }

@@ -8,11 +8,14 @@ started with. POST /strict/boot gives running instances stand-ins, which execute
 packets. The account starts empty: POST /strict/neighbours makes it a used one, and GET lists changes to the neighbours.
 """
 
+import gc
 import os
 import sys
 import threading
 import time
 
+# With the default threshold, the collector takes a third of the CPU time of a start.
+gc.set_threshold(50_000)
 os.environ.setdefault("MOTO_EC2_ENABLE_INSTANCE_TYPE_VALIDATION", "1")
 os.environ.setdefault("MOTO_ENABLE_AMI_VALIDATION", "1")
 os.environ.setdefault("MOTO_IAM_LOAD_MANAGED_POLICIES", "true")

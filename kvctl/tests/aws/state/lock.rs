@@ -87,6 +87,7 @@ fn signal_during(bed: &AwsTestBed, line: &str, action: &'static str, signal: Sig
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn sigterm_releases_the_lock_and_a_waiting_command_follows() {
     check_signals_and_waiting(&[Signal::SIGTERM]);
 }

@@ -63,6 +63,7 @@ pub(crate) fn repair_and_delete_without_secrets(bed: &AwsTestBed, engine: &str, 
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn unshared_protected_cluster_is_repaired_from_an_empty_directory() {
     let Some(bed) = AwsTestBed::start() else { return };
     assert!(bed.kvctl("cluster init --provider aws --to -").exits(0).stdout.contains("\ndeletion_protection: true"));

@@ -68,6 +68,7 @@ fn add_remote_context(bed: &AwsTestBed) {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn both_engines_refuse_before_they_create_anything() {
     let Some(lab) = TerraformTestBed::start() else { return };
     for refusal in REFUSALS {

@@ -53,6 +53,7 @@ fn parts_cover_optional_services() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn a_named_profile_wins_over_keys_in_the_environment() {
     let Some(lab) = TerraformTestBed::start().map(TerraformTestBed::with_locked_provider) else { return };
     write_spec(&lab.bed, "profile: prod\n");

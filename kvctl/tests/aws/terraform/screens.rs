@@ -4,6 +4,7 @@ use super::kit::TerraformTestBed;
 use crate::terminal::{ROWS, TerminalRun};
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn clock_runs_during_the_plan_and_the_result_fits_one_screen() {
     let Some(kit) = TerraformTestBed::start() else { return };
     let mut plan = TerminalRun::start(&kit.command("cluster plan --provider aws --engine terraform"), 80);
