@@ -15,14 +15,15 @@
 #   upgrade     from 0.6.0 and back; the tests and clients since 0.3.0  ~30   kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the long emulator tests       ~25   infra/src/provider/aws
 #   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/cluster/aws, infra/src/provider/aws
-#   terraform   Terraform's engine: up, down, adoption, interruptions   ~35   terraform, infra/src/terraform
-#   terraform-changes  changes of nodes, drift and policies with it     ~25   the same, and kvctl/src/cluster/aws
-#   modules     each module, and terraform/ by hand                     ~20   terraform
+#   terraform   Terraform's engine: up, down, adoption, interruptions   ~33   terraform, infra/src/terraform
+#   terraform-changes  changes and repairs of nodes with it             ~30   the same, and kvctl/src/cluster/aws
+#   terraform-services  drift, policies, alerts and other networks with it  ~35  the same
+#   modules     each module, and terraform/ by hand                     ~25   terraform
 #   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
 #   differential `verify --changes` against what both tools really apply  ~3   infra/src/verify/{exposure,terraform}
 #   sweep       kvctl killed after every tenth of its calls              ~3   infra/src/apply
 #   mixtures    20 mixtures of faults                                    ~3   infra/src/apply
-#   machines    everything that user data and playbooks meet on machines  33  infra/src/user_data, playbooks
+#   machines    everything that user data and playbooks meet on machines ~36  infra/src/user_data, playbooks
 #   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
 #   whole-aws   a cluster's life on machines behind the emulated AWS    ~40   terraform/nodes, kvctl/src/provider/aws
 #   takeover    a cluster that 0.6.0 created in the emulated AWS        ~12   terraform, kvctl/src/cluster/aws
@@ -75,11 +76,11 @@ marked() {
 prepare() {
     build="--workspace --no-default-features"
     case $1 in
-    aws | aws-commands | terraform | terraform-changes | opentofu | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
+    aws* | terraform* | opentofu | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
     machines | whole-aws | takeover | arm) build=--workspace && sh .ci/hosts.sh ;;
     hosts | dist) sh .ci/hosts.sh ;;
     esac
-    case $1 in aws-commands | terraform | terraform-changes | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
+    case $1 in aws-commands | terraform* | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
     case $1 in aws-commands) sh .ci/try-aws.sh --install ;; esac
 }
 
@@ -177,7 +178,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws aws-commands terraform terraform-changes modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -199,7 +200,7 @@ for part; do
     dist) needed="buildah jq micromamba" ;;
     portable) needed="debootstrap micromamba terraform ip tc readelf strip" ;;
     page) needed=chromium ;;
-    aws-commands | terraform | terraform-changes | modules) needed=terraform ;;
+    aws-commands | terraform* | modules) needed=terraform ;;
     whole-aws | takeover) needed="terraform haproxy nft" ;;
     *) needed= ;;
     esac

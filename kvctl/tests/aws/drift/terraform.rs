@@ -159,7 +159,7 @@ pub(crate) fn check_sample(lab: &TerraformTestBed) {
 }
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-services"]
 fn terraform_names_an_added_entry_also_if_the_nodes_do_not_serve() {
     let Some(lab) = TerraformTestBed::start() else { return };
     lab.kvctl(UP).exits(0);
@@ -175,7 +175,7 @@ fn terraform_names_an_added_entry_also_if_the_nodes_do_not_serve() {
 }
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-services"]
 fn terraform_reverts_each_drift_or_says_how() {
     let Some(lab) = TerraformTestBed::start() else { return };
     let create_cluster = || {

@@ -9,28 +9,28 @@ use crate::commands::{existing_roles, networks};
 use crate::harness::CLUSTER;
 
 #[test]
-#[ignore = "deep: terraform"]
+#[ignore = "deep: terraform-services"]
 fn existing_roles_are_used_and_left_as_they_were() {
     let Some(lab) = TerraformTestBed::start() else { return };
     existing_roles::check_lifecycle_with_existing_roles(&lab.bed, "terraform", |line| lab.kvctl(line));
 }
 
 #[test]
-#[ignore = "deep: terraform"]
+#[ignore = "deep: terraform-services"]
 fn a_shared_vpc_is_left_as_it_was() {
     let Some(lab) = TerraformTestBed::start() else { return };
     networks::check_existing_vpc(&lab.bed, "terraform", true, |line| lab.kvctl(line));
 }
 
 #[test]
-#[ignore = "deep: terraform"]
+#[ignore = "deep: terraform-services"]
 fn nat_none_uses_vpc_endpoints_instead_of_gateways() {
     let Some(lab) = TerraformTestBed::start() else { return };
     networks::check_without_internet(&lab.bed, "terraform", |line| lab.kvctl(line));
 }
 
 #[test]
-#[ignore = "deep: terraform"]
+#[ignore = "deep: terraform-services"]
 fn both_engines_plan_the_same_without_nat_and_in_an_existing_vpc() {
     let Some(lab) = TerraformTestBed::start() else { return };
     std::fs::write(lab.bed.file("offline.yaml"), "provider: aws\nnat: none\nload_balancer: internal\n")

@@ -15,7 +15,7 @@ const OPTIONS: &str = "nat: single\nflow_log_days: 90";
 const BOUNDARY: &str = "permissions_boundary: arn:aws:iam::123456789012:policy/boundary";
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-services"]
 fn printed_policy_covers_up_changes_and_down() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
@@ -39,14 +39,14 @@ fn printed_policy_covers_up_changes_and_down() {
 }
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-services"]
 fn each_part_covers_its_commands() {
     let Some(lab) = TerraformTestBed::start() else { return };
     crate::commands::policy::check_parts(&lab.bed, "terraform", |line| lab.kvctl(line));
 }
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-services"]
 fn parts_cover_optional_services() {
     let Some(lab) = TerraformTestBed::start() else { return };
     crate::commands::policy::check_optional_services(&lab.bed, "terraform", |line| lab.kvctl(line));

@@ -10,7 +10,7 @@ use crate::commands::safeguards::{BUCKET, GUARDED, count_alerts, count_timers};
 use crate::instances::bed_with_node_addresses;
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-services"]
 fn terraform_plans_and_adopts_the_same_backups_and_alerts() {
     let Some(lab) = TerraformTestBed::start() else { return };
     write_spec(&lab.bed, &format!("{GUARDED}nat: none\nbackup_days: 7\n"));
@@ -27,7 +27,7 @@ fn terraform_plans_and_adopts_the_same_backups_and_alerts() {
 }
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-services"]
 fn terraform_switches_jobs_on_and_off_and_keeps_the_bucket() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
@@ -43,7 +43,7 @@ fn terraform_switches_jobs_on_and_off_and_keeps_the_bucket() {
 }
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-services"]
 fn terraform_warms_up_new_alarms_restores_groups_and_keeps_added_subscriptions() {
     let Some(lab) = TerraformTestBed::start() else { return };
     let bed = &lab.bed;
@@ -62,7 +62,7 @@ fn terraform_warms_up_new_alarms_restores_groups_and_keeps_added_subscriptions()
 }
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-services"]
 fn both_engines_install_the_same_prometheus() {
     let Some(lab) = TerraformTestBed::start() else { return };
     write_spec(&lab.bed, &format!("{GUARDED}prometheus: bin/kvctl-x86_64\nnodes_per_zone: 2\n"));

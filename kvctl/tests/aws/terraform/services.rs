@@ -7,7 +7,7 @@ use crate::commands::references::{UP_FILE, create_hosted_zone};
 use crate::commands::services::{assert_options_applied, count_validation_records, write_options};
 
 #[test]
-#[ignore = "deep: terraform"]
+#[ignore = "deep: terraform-services"]
 fn requested_certificate_is_planned_adopted_and_renamed() {
     let Some(lab) = TerraformTestBed::start() else { return };
     let zone = create_hosted_zone(&lab.bed);
