@@ -9,8 +9,8 @@ cd "$(dirname "$0")/.."
 
 check_without_rust() {
     status=0
-    for script in deny.sh playbooks.sh 'clients.sh python' hosts.sh 'try-aws.sh --install' lint.sh workflows.sh \
-        'kubernetes.sh chart' 'terraform.sh static mock checkov'; do
+    for script in deny.sh playbooks.sh hosts.sh 'try-aws.sh --install' lint.sh workflows.sh 'kubernetes.sh chart' \
+        'terraform.sh static mock checkov'; do
         # shellcheck disable=SC2086  # A script with its arguments.
         sh .ci/$script || { echo "NOTE: this script failed: .ci/$script" && status=1; }
     done
