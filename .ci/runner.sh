@@ -29,9 +29,9 @@ isolate() {
     exec ${detach:+setsid} unshare --net ${user:+--map-root-user} "$python" "$ci/loopback.py" "$python" "$ci/supervise.py" "$@"
 }
 [ "${NEXTEST_TEST_GROUP:-}" = emulator ] || isolate "$@"
-case $NEXTEST_TEST_NAME in
-commands::safeguards::*) isolate "$@" ;;
-commands::* | conformance::* | drift::* | network::* | verify::*) ;;
+case " $*" in
+*" commands::safeguards::"*) isolate "$@" ;;
+*" commands::"* | *" conformance::"* | *" drift::"* | *" network::"* | *" verify::"*) ;;
 *) isolate "$@" ;;
 esac
 
