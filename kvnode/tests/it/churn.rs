@@ -115,6 +115,8 @@ async fn stored_keys(cluster: &ProcessCluster, node: usize) -> f64 {
 #[expect(clippy::print_stdout, reason = "the numbers of the manual")]
 async fn collect_all(cluster: &ProcessCluster) {
     let before = stored_keys(cluster, 0).await;
+    assert!(before > 0.0, "the load left no keys to collect");
+
     let began = clock::monotonic_now();
     run_tombstone_gc(cluster, GC_TIMEOUT).await;
     println!("GC of {before} keys took {:.0?}", began.elapsed());
@@ -141,9 +143,15 @@ async fn run_small_cycle(cluster: &ProcessCluster) -> CycleMetrics {
     metrics
 }
 
-/// The cache is small, because one that is still filling would look like a leak.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "deep: churn"]
+async fn gc_removes_the_keys_of_sessions_locks_and_rate_limits() {
+    run_small_cycle(&start_cluster(8).await).await;
+}
+
+/// The cache is small, because one that is still filling would look like a leak.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: churn, full size"]
 async fn disk_memory_and_latency_level_off_over_gc_cycles() {
     let cluster = start_cluster(8).await;
     let mut cycles = Vec::new();

@@ -175,7 +175,7 @@ fn terraform_names_an_added_entry_also_if_the_nodes_do_not_serve() {
 }
 
 #[test]
-#[ignore = "deep: terraform-services"]
+#[ignore = "deep: terraform-services, full size"]
 fn terraform_reverts_each_drift_or_says_how() {
     let Some(lab) = TerraformTestBed::start() else { return };
     let create_cluster = || {

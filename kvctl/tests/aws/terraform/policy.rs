@@ -15,7 +15,7 @@ const OPTIONS: &str = "nat: single\nflow_log_days: 90";
 const BOUNDARY: &str = "permissions_boundary: arn:aws:iam::123456789012:policy/boundary";
 
 #[test]
-#[ignore = "deep: terraform-services"]
+#[ignore = "deep: terraform-services, full size"]
 fn printed_policy_covers_up_changes_and_down() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
