@@ -59,9 +59,12 @@ const NAME_CONFLICTS: [NameConflictCase; 8] = [
     },
     NameConflictCase {
         name: "kvstore-dev-tg-nodes",
-        make: |client| create_target_group(client, "kvstore-dev-tg-nodes"),
+        make: |client| create_target_group(client, &create_foreign_vpc(client), "kvstore-dev-tg-nodes"),
     },
-    NameConflictCase { name: "kvstore-dev-alb", make: |client| create_load_balancer(client, "kvstore-dev-alb") },
+    NameConflictCase {
+        name: "kvstore-dev-alb",
+        make: |client| create_load_balancer(client, &create_foreign_vpc(client), "kvstore-dev-alb"),
+    },
     NameConflictCase {
         // No AWS call would fail here. Only the `ManagedBy` tag forbids changes.
         name: "terraform",
@@ -75,8 +78,13 @@ const NAME_CONFLICTS: [NameConflictCase; 8] = [
     },
 ];
 
-/// Creates a foreign VPC with two subnets for a load balancer.
-fn create_foreign_vpc(client: EmulatorClient) -> (String, [String; 2]) {
+/// A VPC with two subnets for a load balancer.
+struct ForeignVpc {
+    id: String,
+    subnets: [String; 2],
+}
+
+fn create_foreign_vpc(client: EmulatorClient) -> ForeignVpc {
     let vpc = client.ec2("CreateVpc", &[("CidrBlock", "10.88.0.0/16")]).value("vpcId");
     let gateway = client.ec2("CreateInternetGateway", &[]).value("internetGatewayId");
     assert_success(&client.ec2("AttachInternetGateway", &[("InternetGatewayId", &gateway), ("VpcId", &vpc)]));
@@ -85,27 +93,27 @@ fn create_foreign_vpc(client: EmulatorClient) -> (String, [String; 2]) {
         client.ec2("CreateSubnet", &subnet).value("subnetId")
     };
     let subnets = [subnet("us-east-1a", "10.88.0.0/24"), subnet("us-east-1b", "10.88.1.0/24")];
-    (vpc, subnets)
+    ForeignVpc { id: vpc, subnets }
 }
 
-fn create_load_balancer(client: EmulatorClient, name: &str) {
-    let (_, subnets) = create_foreign_vpc(client);
-    let balancer = [("Name", name), ("Subnets.member.1", &subnets[0]), ("Subnets.member.2", &subnets[1])];
+fn create_load_balancer(client: EmulatorClient, vpc: &ForeignVpc, name: &str) {
+    let balancer = [("Name", name), ("Subnets.member.1", &vpc.subnets[0]), ("Subnets.member.2", &vpc.subnets[1])];
     assert_success(&client.elb("CreateLoadBalancer", &balancer));
 }
 
-fn create_target_group(client: EmulatorClient, name: &str) {
-    let (vpc, _) = create_foreign_vpc(client);
+fn create_target_group(client: EmulatorClient, vpc: &ForeignVpc, name: &str) {
     assert_success(
-        &client.elb("CreateTargetGroup", &[("Name", name), ("Protocol", "HTTP"), ("Port", "80"), ("VpcId", &vpc)]),
+        &client.elb("CreateTargetGroup", &[("Name", name), ("Protocol", "HTTP"), ("Port", "80"), ("VpcId", &vpc.id)]),
     );
 }
 
 /// Creates the resources of `foreign`, plus foreign load balancing, IAM, log and parameter resources.
 fn create_neighbours(client: EmulatorClient) {
     foreign::create_resources(client);
-    create_load_balancer(client, "kvstore-prod-alb");
-    create_target_group(client, "kvstore-prod-tg-nodes");
+    // A VPC for each would leave none of the region's quota of five for the cluster.
+    let vpc = create_foreign_vpc(client);
+    create_load_balancer(client, &vpc, "kvstore-prod-alb");
+    create_target_group(client, &vpc, "kvstore-prod-tg-nodes");
     assert_success(
         &client.iam("CreateRole", &[("RoleName", "kvstore-prod-role-nodes"), ("AssumeRolePolicyDocument", TRUST)]),
     );
