@@ -6,6 +6,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use infra::topology::NodeName;
+use kvnode_api::types::LeaseRequest;
 use serde::{Deserialize, Serialize};
 
 use super::change::{ChangeSide, RollChange};
@@ -91,6 +92,13 @@ pub struct OperatorLease {
     pub holder: String,
 }
 
+impl OperatorLease {
+    /// Returns the request for this lease. Zero seconds release it.
+    pub(crate) fn request(&self, seconds: u32) -> LeaseRequest {
+        LeaseRequest { id: self.id.clone(), holder: self.holder.clone(), seconds }
+    }
+}
+
 /// The basis on which a lease counts as granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaseBasis {
@@ -152,6 +160,12 @@ pub trait RollDriver {
 
     /// Releases the lease. Where that fails, it expires.
     fn release(&self, lease: &OperatorLease) -> impl Future<Output = ()>;
+
+    /// Releases one node's grant of the lease. Where that fails, it expires.
+    #[doc(hidden)]
+    fn release_on(&self, _node: &str, _lease: &OperatorLease) -> impl Future<Output = ()> {
+        async {}
+    }
 
     /// Returns the names of all nodes.
     fn nodes(&self) -> Vec<NodeName>;

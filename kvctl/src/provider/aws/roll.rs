@@ -350,12 +350,14 @@ impl AwsRollDriver {
         Ok(())
     }
 
-    async fn request_lease(&self, lease: &OperatorLease, seconds: u32) -> Vec<(NodeName, LeaseVote)> {
-        let request = LeaseRequest { id: lease.id.clone(), holder: lease.holder.clone(), seconds };
+    async fn request_lease(
+        &self,
+        nodes: impl IntoIterator<Item = &NodeName>,
+        request: LeaseRequest,
+    ) -> Vec<(NodeName, LeaseVote)> {
         let body = serde_json::to_vec(&request).expect("invariant: texts and a number serialize");
         let requests = [AgentRequest::post(remote_command::LEASE_PATH, Some(body))];
-        let reported =
-            self.agents().send_requests(self.instances.keys(), &requests, "kvctl: the operators' lease").await;
+        let reported = self.agents().send_requests(nodes, &requests, "kvctl: the operators' lease").await;
         reported.into_iter().map(|(node, reported)| (node, observation::parse_lease_vote(reported))).collect()
     }
 }
@@ -423,11 +425,16 @@ impl RollDriver for AwsRollDriver {
 
     async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
         self.operation.lock().clone_from(&lease.id);
-        lease::acquire_or_renew(duration, async |seconds| self.request_lease(lease, seconds).await).await
+        let request = async |seconds| self.request_lease(self.instances.keys(), lease.request(seconds)).await;
+        lease::acquire_or_renew(duration, request).await
     }
 
     async fn release(&self, lease: &OperatorLease) {
-        self.request_lease(lease, 0).await;
+        self.request_lease(self.instances.keys(), lease.request(0)).await;
+    }
+
+    async fn release_on(&self, node: &str, lease: &OperatorLease) {
+        self.request_lease(self.node(node).ok(), lease.request(0)).await;
     }
 
     fn nodes(&self) -> Vec<NodeName> {

@@ -402,6 +402,10 @@ impl RollDriver for LocalRollDriver {
         self.lease_guard.release(&self.nodes, lease).await;
     }
 
+    async fn release_on(&self, node: &str, lease: &OperatorLease) {
+        self.nodes.release_on(node, lease).await;
+    }
+
     fn nodes(&self) -> Vec<NodeName> {
         self.nodes.names()
     }

@@ -18,7 +18,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use infra::topology::{NodeName, ZoneName};
 use kvclient::Client;
-use kvnode_api::types::LeaseRequest;
 use kvnode_runtime::clock;
 
 use crate::rolling::driver::{ActionError, LeaseBasis, LeaseRefused, OperatorLease};
@@ -125,6 +124,13 @@ impl ClusterNodes {
         self.request_lease(lease, 0).await;
     }
 
+    /// Releases one node's grant of the lease.
+    pub(crate) async fn release_on(&self, node: &str, lease: &OperatorLease) {
+        if let Ok((_, client)) = self.find(node) {
+            drop(client.lease(&lease.request(0)).await);
+        }
+    }
+
     /// Finds out whether the lease would be granted. A node answers a release under an unused id with the holder, and
     /// grants nothing that could make another operator's request fail.
     pub(crate) async fn check_lease(&self) -> Result<LeaseBasis, LeaseRefused> {
@@ -133,8 +139,7 @@ impl ClusterNodes {
     }
 
     async fn request_lease(&self, lease: &OperatorLease, seconds: u32) -> Vec<(NodeName, LeaseVote)> {
-        let request = LeaseRequest { id: lease.id.clone(), holder: lease.holder.clone(), seconds };
-        let request = &request;
+        let request = &lease.request(seconds);
         let votes = self.nodes.iter().map(|(name, (_, client))| async move {
             let vote = match client.lease(request).await {
                 Ok(response) if response.granted => LeaseVote::Granted,

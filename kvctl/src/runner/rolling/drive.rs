@@ -179,7 +179,14 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
     }
 
     async fn perform(&self, actions: &[RollAction]) -> Vec<Result<(), ActionError>> {
-        let work = join_all(actions.iter().map(|action| self.driver.perform(action)));
+        let work = join_all(actions.iter().map(async |action| {
+            // A stopped node misses the final release. It would start with this grant, and vote against the next
+            // operation. The roll is as safe without the grant as with a restarted node that has forgotten it.
+            if let RollAction::Stop { node } = action {
+                self.driver.release_on(node, &self.lease).await;
+            }
+            self.driver.perform(action).await
+        }));
         tokio::select! {
             results = work => results,
             never = self.keep_lease() => never,

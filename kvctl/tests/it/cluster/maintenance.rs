@@ -7,6 +7,7 @@ use std::fs;
 
 use super::local::LocalTestCluster;
 use super::rolling::start_load;
+use super::rolling_refused::set_foreign_lease;
 use super::rolling_resumed::kill_roll_at_stage;
 use super::runbook_fixes::follow_page;
 
@@ -51,6 +52,8 @@ fn settings_and_a_stop_work_as_the_manual_shows_and_fail_no_request() {
     assert_eq!(restarted_since(&local, &before), ["b1"]);
     assert!(!local.dir().join("roll.json").exists());
     local.exits(0, "cluster status");
+    // Each node grants this only if it has no other lease, not even that of its own stop.
+    set_foreign_lease(&local, 0);
 
     let seen = load.finish();
     assert_eq!(seen.failures, [""; 0]);
