@@ -108,6 +108,36 @@ if wants static || wants mock || wants modules || wants real || wants options ||
     fi
 fi
 
+# start_emulated STEP SCRIPT: the provider mostly sleeps, so these run beside each other and beside the other steps.
+start_emulated() {
+    wants "$1" || return 0
+    python=$(sh .ci/emulator.sh)
+    alone="unshare --net"
+    [ "$(id -u)" = 0 ] || alone="unshare --map-root-user --net"
+    if [ -z "$python" ]; then
+        left_out=1
+    elif ! $alone true 2>/dev/null; then
+        leave_out "terraform on the emulated AWS: no network namespace can be made here ($alone)"
+    else
+        python=$root/$python
+        PYTHONPATH=$root/kvctl/tests/aws/emulator $bounded $alone "$python" -B .ci/loopback.py \
+            "$python" "$root/.ci/supervise.py" "$python" -B "$root/terraform/tests/$2" \
+            "$root/terraform" "$root/kvctl/tests/aws/emulator/launcher.py" "$work/$1" >"$work/$1.log" 2>&1 &
+        emulated_jobs="$emulated_jobs $1:$!"
+    fi
+}
+emulated_jobs=
+trap 'for job in $emulated_jobs; do kill "${job#*:}" 2>/dev/null || true; done' EXIT
+trap 'exit 130' INT TERM
+start_emulated real end_to_end.py
+start_emulated options network_options.py
+start_emulated example example.py
+if wants upgrade && ! git cat-file -e f35c727e68562db4631f03895b938b2764de93ca 2>/dev/null; then
+    leave_out "the state of release 0.2.0, which this clone does not have (git fetch --unshallow)"
+else
+    start_emulated upgrade upgrade.py
+fi
+
 initialise() {
     terraform -chdir="$copy/$1" init -input=false -no-color -backend=false >"$work/init.log" 2>&1 ||
         { cat "$work/init.log" >&2; exit 1; }
@@ -166,29 +196,12 @@ if wants checkov; then
     fi
 fi
 
-# emulated STEP SCRIPT
-emulated() {
-    wants "$1" || return 0
-    step "the real provider on the emulated AWS: $2"
-    python=$(sh .ci/emulator.sh)
-    alone="unshare --net"
-    [ "$(id -u)" = 0 ] || alone="unshare --map-root-user --net"
-    if [ -z "$python" ]; then
-        left_out=1
-    elif ! $alone true 2>/dev/null; then
-        leave_out "terraform on the emulated AWS: no network namespace can be made here ($alone)"
-    else
-        python=$root/$python
-        PYTHONPATH=$root/kvctl/tests/aws/emulator $bounded $alone "$python" -B .ci/loopback.py "$python" -B "$root/terraform/tests/$2" \
-            "$root/terraform" "$root/kvctl/tests/aws/emulator/launcher.py" "$work/$1"
-    fi
-}
-emulated real end_to_end.py
-emulated options network_options.py
-emulated example example.py
-if wants upgrade && ! git cat-file -e f35c727e68562db4631f03895b938b2764de93ca 2>/dev/null; then
-    leave_out "the state of release 0.2.0, which this clone does not have (git fetch --unshallow)"
-else
-    emulated upgrade upgrade.py
-fi
+failed=0
+for job in $emulated_jobs; do
+    step "the real provider on the emulated AWS: ${job%:*}"
+    wait "${job#*:}" || failed=1
+    cat "$work/${job%:*}.log"
+done
+emulated_jobs=
+[ "$failed" = 0 ] || exit 1
 finish
