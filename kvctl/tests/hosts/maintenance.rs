@@ -69,9 +69,16 @@ fn start(cluster: &HostsCluster, line: &str) -> BackgroundKvctl {
 
 /// Runs kvctl while machines reboot, asserts its exit code and returns its output.
 #[track_caller]
-#[expect(clippy::print_stderr, reason = "a test that fails shows every command before the failure")]
 fn run(cluster: &mut HostsCluster, line: &str, exit: i32) -> String {
+    run_with_late_boot(cluster, line, exit, Duration::ZERO)
+}
+
+/// Like [`run`], but powers no machine on before `delay` has passed.
+#[track_caller]
+#[expect(clippy::print_stderr, reason = "a test that fails shows every command before the failure")]
+fn run_with_late_boot(cluster: &mut HostsCluster, line: &str, exit: i32, delay: Duration) -> String {
     let mut kvctl = start(cluster, line);
+    clock::pause_thread(delay);
     run_firmware(cluster, |_| kvctl.child.try_wait().expect("our child").is_some());
     eprintln!("$ kvctl {line}\n{}", kvctl.output());
     assert_eq!(kvctl.wait().code(), Some(exit));
@@ -173,7 +180,9 @@ fn reboots_survive_a_kill_and_a_lost_connection(cluster: &mut HostsCluster) {
     cluster
         .host("b1")
         .run("! systemctl restart kvstore-patch && systemctl is-active kvstore-patch && rm /var/tmp/hold");
-    run(cluster, "rolling-restart --resume --dwell 0s", 0);
+
+    // b1 now reboots, and takes as long as a real machine.
+    run_with_late_boot(cluster, "rolling-restart --resume --dwell 0s", 0, Duration::from_secs(40));
 
     assert_eq!(on_each(cluster, COUNT_RUNS), ["1"; 3]);
     let rebooted = on_each(cluster, BOOT_ID);

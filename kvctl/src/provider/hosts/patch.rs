@@ -17,6 +17,8 @@ const SCRIPT: &str = include_str!("patch.sh");
 const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 /// The interval between queries of a host that is unreachable or still at work.
 const POLL: Duration = Duration::from_secs(2);
+/// The longest wait for a rebooting host after each attempt to start its patch.
+const REBOOT_WAIT: Duration = Duration::from_secs(120);
 
 /// Starts the patch of the roll `operation`, unless the host has done so already.
 pub(super) async fn begin(ssh: &Ssh, host: &Host, operation: &str, patch: &HostPatch) -> Result<(), Error> {
@@ -30,6 +32,15 @@ pub(super) async fn begin(ssh: &Ssh, host: &Host, operation: &str, patch: &HostP
         limit: RESTART_TIMEOUT,
     };
     ssh.run(host, &command).await.map(drop)
+}
+
+/// Waits until ssh reaches the host again, or a reboot should be over.
+pub(super) async fn wait_for_ssh(ssh: &Ssh, host: &Host, timeout: Duration) {
+    let command = RemoteCommand { what: "respond", script: "true", arguments: &[], input: None, limit: QUERY_TIMEOUT };
+    let deadline = clock::monotonic_now() + timeout.min(REBOOT_WAIT);
+    while ssh.run(host, &command).await.is_err() && clock::monotonic_now() < deadline {
+        clock::sleep(POLL).await;
+    }
 }
 
 /// Waits until the host reports the result of its patch. The error of a failed command has its last output.

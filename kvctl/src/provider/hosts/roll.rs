@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::cluster_state::{HostsState, store_binary, stored_binary_path};
 use super::rollback::{HostRollbackRecord, HostStartConfig};
 use super::settings::{self, SharedSettings};
-use super::ssh::Ssh;
+use super::ssh::{self, Ssh};
 use super::{credentials, patch, service};
 use crate::provider::local::artifacts;
 use crate::provider::local::observe::{ClientsError, NodeClients};
@@ -115,8 +115,7 @@ impl HostsRollDriver {
     async fn restart(&self, host: &Host, side: ChangeSide) -> Result<(), ActionError> {
         let name = &host.node.name;
         if let Some(patch) = &self.patch {
-            let begun = patch::begin(&self.ssh, host, &self.lease_guard.operation(), patch).await;
-            return begun.map_err(|error| ActionError::because(&format!("{name} was not patched"), &error));
+            return self.begin_patch(host, patch).await;
         }
 
         let rollback = self.rollback_record(host).await?;
@@ -137,6 +136,20 @@ impl HostsRollDriver {
 
         self.wait_for_response(name).await;
         Ok(())
+    }
+
+    async fn begin_patch(&self, host: &Host, patch: &HostPatch) -> Result<(), ActionError> {
+        let name = &host.node.name;
+        let Err(error) = patch::begin(&self.ssh, host, &self.lease_guard.operation(), patch).await else {
+            return Ok(());
+        };
+
+        // A resumed roll may find the host in the reboot that it has caused. The attempt fails even if the host
+        // returns, so that the roll repeats its safety checks before the next one.
+        if matches!(error, ssh::Error::Unreachable { .. }) && !self.nodes.answers(name).await {
+            patch::wait_for_ssh(&self.ssh, host, self.patch_timeout).await;
+        }
+        Err(ActionError::because(&format!("{name} was not patched"), &error))
     }
 
     async fn start(&self, host: &Host) -> Result<(), ActionError> {

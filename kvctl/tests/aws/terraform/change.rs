@@ -1,6 +1,7 @@
 //! Adds, removes and replaces nodes in a cluster that Terraform manages.
 //!
-//! The stages are the same as in `crate::change`, but each is a Terraform plan and apply.
+//! The stages are the same as in `crate::change`, but each is a Terraform plan and apply. The default size leaves
+//! out the slowest changes, which the part `aws` makes with the SDK.
 
 use super::kit::TerraformTestBed;
 use crate::change::cluster::{RunningAwsCluster, UP};
@@ -9,7 +10,7 @@ use crate::instances::bed_with_node_addresses;
 use crate::proxy::FaultEffect::KillBefore;
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-changes, full size"]
 fn zone_replacement_resumes_after_up_is_killed() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
@@ -33,7 +34,7 @@ fn settings_are_rolled_and_reach_a_new_instance() {
 }
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-changes, full size"]
 fn a_cluster_moves_to_graviton_one_node_at_a_time() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
@@ -72,7 +73,7 @@ fn repair_only_replaces_and_starts_instances_and_leaves_the_rest() {
 }
 
 #[test]
-#[ignore = "deep: terraform-changes"]
+#[ignore = "deep: terraform-changes, full size"]
 fn schedule_repairs_and_patches_real_nodes() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
