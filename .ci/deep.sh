@@ -82,6 +82,7 @@ prepare() {
     esac
     case $1 in aws-commands | terraform* | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
     case $1 in aws-commands) sh .ci/try-aws.sh --install ;; esac
+    case $1 in machines | hosts) sh .ci/playbooks.sh --install ;; esac
 }
 
 run() {

@@ -1,7 +1,7 @@
 #!/bin/sh
 # playbooks/: syntax, Ansible's linter in its strictest profile, and the alert rules. Makes the virtual environment
 # target/ansible if its requirements changed; tests that run playbooks use it too. What cannot run here is LEFT OUT, which
-# is a failure with CI=true.
+# is a failure with CI=true. `--install` only makes the environment.
 set -eu
 cd "$(dirname "$0")/.."
 folder=$PWD/target/ansible
@@ -25,6 +25,7 @@ if [ "$(cat "$folder/made-from" 2>/dev/null || true)" != "$wanted" ]; then
         leave_out "checks of playbooks/: Ansible cannot be installed (needs python3 with venv, 3.11 or newer, and a package index)"
     echo "$wanted" >"$folder/made-from"
 fi
+[ "${1:-}" != --install ] || exit 0
 
 export PATH="$folder/venv/bin:$PATH" ANSIBLE_HOME="$folder/home"
 # Installed without bytecode, of which little is needed: that little is kept when it is first made.
