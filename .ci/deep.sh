@@ -10,22 +10,22 @@
 #   kvsim       the daemon simulated: 1 000 seeds, days, 99 nodes       ~12   kvnode
 #   ring        changes of nodes under load and kills, damaged stores    ~8   kvnode/src/node, kvnode/src/server
 #   faults      six minutes under faults, partly with 100 000 keys      ~10   kvnode, whatever orders, stores or moves
-#   churn       sessions, locks and rate limits through many GC cycles  ~18   kvnode/src/node/gc, kvnode/src/storage
+#   churn       sessions, locks and rate limits through a GC cycle       ~4   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
 #   upgrade     from 0.6.0 and back; the tests and clients since 0.3.0  ~30   kvnode, kvctl/src/data, wire and stored formats
-#   aws         every drift, every fault, the long emulator tests       ~25   infra/src/provider/aws
+#   aws         every drift, every fault, the long emulator tests        30   infra/src/provider/aws
 #   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/cluster/aws, infra/src/provider/aws
 #   terraform   Terraform's engine: up, down, adoption, interruptions   ~33   terraform, infra/src/terraform
-#   terraform-changes  changes and repairs of nodes with it             ~30   the same, and kvctl/src/cluster/aws
-#   terraform-services  drift, policies, alerts and other networks with it  ~35  the same
-#   modules     each module, and terraform/ by hand                     ~25   terraform
+#   terraform-changes  changes and repairs of nodes with it             ~20   the same, and kvctl/src/cluster/aws
+#   terraform-services  drift, policies, alerts and other networks with it  ~16  the same
+#   modules     each module, and terraform/ by hand                      11   terraform
 #   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
 #   differential `verify --changes` against what both tools really apply  ~3   infra/src/verify/{exposure,terraform}
 #   sweep       kvctl killed after every tenth of its calls              ~3   infra/src/apply
-#   mixtures    20 mixtures of faults                                    ~3   infra/src/apply
-#   machines    everything that user data and playbooks meet on machines ~36  infra/src/user_data, playbooks
-#   hosts       awkward hosts, Debian 13, the oldest and the newest Ansible  6  playbooks, kvctl/src/provider/hosts
-#   whole-aws   a cluster's life on machines behind the emulated AWS    ~40   terraform/nodes, kvctl/src/provider/aws
+#   mixtures    20 mixtures of faults                                     3   infra/src/apply
+#   machines    user data on machines; hosts are added and replaced     ~27  infra/src/user_data, playbooks, kvctl/src/provider/hosts
+#   hosts       patches, awkward hosts, Debian 13, other Ansible versions ~30 playbooks, kvctl/src/provider/hosts
+#   whole-aws   a cluster's life on machines behind the emulated AWS     43   terraform/nodes, kvctl/src/provider/aws
 #   takeover    a cluster that 0.6.0 created in the emulated AWS        ~12   terraform, kvctl/src/cluster/aws
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers

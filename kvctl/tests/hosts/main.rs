@@ -79,7 +79,7 @@ fn kvctl_manages_hosts_behind_a_bastion_and_nat() {
 
 /// One scenario with many steps, because booting and bootstrapping for each would take minutes.
 #[test]
-#[ignore = "deep: machines"]
+#[ignore = "deep: hosts"]
 fn playbooks_bootstrap_operate_and_decommission_hosts() {
     if !can_run() {
         return;
@@ -117,13 +117,13 @@ fn data_script_finds_the_store_and_touches_no_other_file() {
 }
 
 #[test]
-#[ignore = "deep: machines"]
+#[ignore = "deep: hosts"]
 fn deletion_names_the_data_on_a_missing_disk() {
     run_on(&occupied::MACHINES, occupied::delete_without_the_disk);
 }
 
 #[test]
-#[ignore = "deep: machines"]
+#[ignore = "deep: hosts"]
 fn plays_of_release_0_5_0_work_with_these_roles() {
     run_on(&released::MACHINES, released::run_all);
 }
@@ -159,7 +159,7 @@ fn hosts_are_added_and_replaced_under_load() {
 }
 
 #[test]
-#[ignore = "deep: machines"]
+#[ignore = "deep: hosts"]
 fn hosts_get_settings_patches_and_reboots_under_load() {
     if can_run() {
         let machines = cluster::NODES.map(|[name, _, address]| [name, address]);
