@@ -9,13 +9,14 @@
 # tests are then LEFT OUT, which is a failure with CI=true.
 set -eu
 cd "$(dirname "$0")/.."
-last=0.6.0
+last=0.7.0
 version=${1:-$last}
 case $version in
 0.3.0) released=07751d347824caf9a78a330d7933a1c42202feca ;;
 0.4.0) released=0db7e9e1b4648abda3c1f8cf182ed2c28b66d313 ;;
 0.5.0) released=6cc5a57472ae6e48f7c368c2295ff82aca329831 ;;
 0.6.0) released=59131da6295f4ba078012003e652c72155a700bd ;;
+0.7.0) released=530eba8245fd395008878d214d0d0b185ef0b878 ;;
 *) echo "release $version is unknown; add its commit to .ci/previous.sh" >&2; exit 2 ;;
 esac
 folder=$PWD/target/previous/$version

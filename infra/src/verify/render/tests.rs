@@ -275,7 +275,7 @@ fn renders_sarif_log() {
                   }
                 }
               ],
-              "semanticVersion": "0.7.0"
+              "semanticVersion": "0.8.0"
             }
           }
         }

@@ -43,8 +43,8 @@ pub(crate) fn describe_release(version: u16) -> &'static str {
         0..=1 => "release 0.1.0",
         2..=3 => "release 0.2.0",
         4 => "release 0.3.0",
-        5 => "a release from 0.4.0 to 0.7.0",
-        _ => "a release after 0.7.0",
+        5 => "a release from 0.4.0 to 0.8.0",
+        _ => "a release after 0.8.0",
     }
 }
 
