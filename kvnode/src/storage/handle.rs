@@ -29,7 +29,7 @@ use joined::JoinedCompletion;
 use super::commit::committer::{Committer, fail_store};
 use super::commit::hint;
 use super::commit::mutation::{EncodedRecord, Mutation};
-use super::commit::queue::{CommitCallback, QueueClass, QueuedOperation, RejectedOperation};
+use super::commit::queue::{CommitCallback, QueuedOperation, RejectedOperation};
 use super::disk::directory::{self, DataDirLock};
 use super::disk::disk_guard::DiskGuard;
 use super::format::keyspace;
@@ -122,7 +122,7 @@ impl Storage {
         }
 
         let write = EncodedRecord::new(keyspace::record_row(partition, key), record);
-        self.submit(Mutation::Write(write), QueueClass::External, Some(Box::new(done)));
+        self.submit(Mutation::Write(write), Some(Box::new(done)));
     }
 
     /// Merges several records, not atomically. Succeeds once all are durable; after an error, some of them may be.
@@ -161,7 +161,7 @@ impl Storage {
         for writes in operations {
             let joined = Arc::clone(&joined);
             let done: CommitCallback = Box::new(move |outcome| joined.complete_one(outcome));
-            self.submit(Mutation::WriteMany(writes), QueueClass::External, Some(done));
+            self.submit(Mutation::WriteMany(writes), Some(done));
         }
     }
 
@@ -227,7 +227,7 @@ impl Storage {
             }
         }
         let mutation = Mutation::Document { name: name.to_owned(), bytes: Some(bytes) };
-        self.submit(mutation, QueueClass::External, Some(Box::new(done)));
+        self.submit(mutation, Some(Box::new(done)));
     }
 
     /// [`Storage::put_document`] for threads that may wait, such as at start.
@@ -240,7 +240,7 @@ impl Storage {
     /// Removes a document if there is one; success once that is durable.
     pub fn remove_document(&self, name: &str, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
         let mutation = Mutation::Document { name: name.to_owned(), bytes: None };
-        self.submit(mutation, QueueClass::External, Some(Box::new(done)));
+        self.submit(mutation, Some(Box::new(done)));
     }
 
     /// Returns a snapshot of the store's statistics.
@@ -290,7 +290,7 @@ impl Storage {
 
     /// Takes the path of a write through the queue, the log and a sync, but leaves the store as it is.
     pub(crate) fn test_commit(&self, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
-        self.submit(Mutation::SelfTest, QueueClass::External, Some(Box::new(done)));
+        self.submit(Mutation::SelfTest, Some(Box::new(done)));
     }
 
     /// Recovers from a full disk: reopens a stopped engine, resumes a stalled flush and resizes the file that reserves
@@ -380,13 +380,13 @@ impl Storage {
         check_length(record.map_or(0, Record::value_bytes) + overhead_bytes)
     }
 
-    fn submit(&self, mutation: Mutation, kind: QueueClass, done: Option<CommitCallback>) {
+    fn submit(&self, mutation: Mutation, done: Option<CommitCallback>) {
         let shared = self.shared();
         // Register the writes before queueing them, or the committer could finish them first.
         for write in mutation.writes() {
             shared.in_flight.submit(&write.row, write.version);
         }
-        let Err(refused) = shared.queue.push(QueuedOperation { mutation, done }, kind) else { return };
+        let Err(refused) = shared.queue.push(QueuedOperation { mutation, done }) else { return };
 
         // The queue refused the operation, so its registration is undone.
         let RejectedOperation { operation, error } = *refused;

@@ -96,10 +96,10 @@ pub struct StorageConfig {
     pub engine: Engine,
     /// Maximum size of the engine's page cache, which grows on demand.
     pub cache_bytes: u64,
-    /// Maximum number of queued or in-progress writes. Further ones are refused as overloaded. The default is seconds
-    /// of work, and bounds the queue's memory.
+    /// Maximum number of queued or in-progress writes of clients. Further ones are refused as overloaded. The default
+    /// is seconds of work, and bounds the queue's memory. Maintenance has as much room again, and hints twice as much.
     pub queue_writes: usize,
-    /// Maximum total size of queued or in-progress writes.
+    /// Maximum total size of those writes.
     pub queue_bytes: usize,
     /// Client values are refused while less than this is free, and all values below half of it. Without a floor the
     /// store keeps no reserve either.

@@ -19,7 +19,7 @@ use super::commit::gc_run::GcRunSlot;
 use super::commit::hint::HintLedger;
 use super::commit::in_flight::InFlightWrites;
 use super::commit::mutation::Mutation;
-use super::commit::queue::{CommitQueue, QueueClass, QueuedOperation};
+use super::commit::queue::{CommitQueue, QueuedOperation};
 use super::disk::disk_guard::DiskGuard;
 use super::disk::reclaim::Reclaim;
 use super::engine::{self, Store};
@@ -229,8 +229,7 @@ impl SharedStore {
 
     /// Makes an idle committer run a batch. A queue that refuses this is busy or closed.
     pub(super) fn wake_committer(&self) {
-        let nothing = QueuedOperation { mutation: Mutation::RemoveRows { rows: Vec::new() }, done: None };
-        drop(self.queue.push(nothing, QueueClass::Internal));
+        drop(self.queue.push(QueuedOperation { mutation: Mutation::Barrier, done: None }));
     }
 
     /// Marks the committer as busy with a new batch, or as idle.

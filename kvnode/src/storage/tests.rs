@@ -17,6 +17,7 @@ mod listing;
 mod loss;
 mod model;
 mod power_cut;
+mod queue;
 mod reclaim;
 mod requests;
 mod store_files;

@@ -139,7 +139,7 @@ impl<'a> BatchBuilder<'a> {
             Mutation::RemoveRows { rows } => self.remove_rows(rows),
             Mutation::ReclaimExpired { rows, ended_by: expired_by } => self.reclaim_expired(rows, *expired_by),
             Mutation::DropTombstones { tombstones, votes_before } => self.drop_tombstones(tombstones, *votes_before),
-            Mutation::SelfTest => Ok(MutationOutcome::InBatch),
+            Mutation::SelfTest | Mutation::Barrier => Ok(MutationOutcome::InBatch),
         };
         if outcome == Err(WriteError::Damaged) {
             self.effects.corrupt += 1;

@@ -436,12 +436,7 @@ impl Committer {
     /// wakes the readers that waited for their writes.
     fn complete(&self, completions: PendingCompletions) {
         let mut woken: Vec<(Waiter, Result<(), Arc<str>>)> = Vec::new();
-        let mut writes = 0;
-        let mut bytes = 0;
         for (operation, outcome) in &completions {
-            let (operation_writes, operation_bytes) = operation.mutation.weight();
-            writes += operation_writes;
-            bytes += operation_bytes;
             if outcome.is_err()
                 && let Mutation::Hint { target, partition, .. } = &operation.mutation
             {
@@ -462,7 +457,7 @@ impl Committer {
             }
         }
 
-        self.shared.queue.release(writes, bytes);
+        self.shared.queue.release(completions.iter().map(|(operation, _)| &operation.mutation));
         for (operation, outcome) in completions {
             if let Some(done) = operation.done {
                 done(outcome);

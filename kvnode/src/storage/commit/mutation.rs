@@ -96,6 +96,21 @@ impl RequestPart {
 /// The slot in which the committer leaves each part's reply. They are valid only if the batch becomes durable.
 pub(in crate::storage) type Replies = Arc<Mutex<Vec<Result<ReplicaReply, WriteError>>>>;
 
+/// The part of the queue that a mutation counts against, so that one kind of work cannot crowd out another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::storage) enum QueueShare {
+    /// Clients' writes and votes, and the node's few documents and self-tests.
+    Clients,
+    /// The hints that this node keeps for others.
+    Hints,
+    /// Repairs, state transfers, the hints that other nodes deliver, sweeps and barriers.
+    Maintenance,
+}
+
+impl QueueShare {
+    pub(in crate::storage) const COUNT: usize = 3;
+}
+
 /// A change that the committer can make.
 pub(in crate::storage) enum Mutation {
     /// Merge a record.
@@ -125,12 +140,35 @@ pub(in crate::storage) enum Mutation {
     DropTombstones { tombstones: Vec<(Bytes, Stamp)>, votes_before: VoteCutoff },
     /// Change nothing, but write to the log and sync it.
     SelfTest,
+    /// Change nothing, and complete after all earlier operations.
+    Barrier,
 }
 
 impl Mutation {
     /// Whether the mutation stores clients' data or votes on it, as opposed to the node's own bookkeeping.
     pub(in crate::storage) fn stores_client_data(&self) -> bool {
         matches!(self, Self::Write(_) | Self::WriteMany(_) | Self::Hint { .. } | Self::Vote(_) | Self::Requests { .. })
+    }
+
+    pub(in crate::storage) fn share(&self) -> QueueShare {
+        match self {
+            Self::Write(_) | Self::Requests { .. } | Self::Document { .. } | Self::SelfTest => QueueShare::Clients,
+            Self::Hint { .. } | Self::RemoveHints { .. } | Self::MarkDirty { .. } | Self::ClearDirty { .. } => {
+                QueueShare::Hints
+            }
+            Self::WriteMany(_)
+            | Self::Vote(_)
+            | Self::RemoveRows { .. }
+            | Self::ReclaimExpired { .. }
+            | Self::DropTombstones { .. }
+            | Self::Barrier => QueueShare::Maintenance,
+        }
+    }
+
+    /// Whether later operations may be committed first. Hints have rows of their own, which no other operation reads or
+    /// changes. A barrier must wait for the hints before it, but need not hold up the writes behind it.
+    pub(in crate::storage) fn is_deferrable(&self) -> bool {
+        self.share() == QueueShare::Hints || matches!(self, Self::Barrier)
     }
 
     /// Returns the writes and bytes that this mutation counts against the queue limits.
@@ -140,7 +178,7 @@ impl Mutation {
             Self::WriteMany(writes) => (writes.len(), writes.iter().map(EncodedRecord::size).sum()),
             Self::Hint { record, .. } => (1, record.size()),
             Self::RemoveHints { delivered, .. } => (1, delivered.iter().map(|(row, _)| row.len()).sum()),
-            Self::MarkDirty { .. } | Self::ClearDirty { .. } | Self::SelfTest => (1, 0),
+            Self::MarkDirty { .. } | Self::ClearDirty { .. } | Self::SelfTest | Self::Barrier => (1, 0),
             Self::Document { bytes, .. } => (1, bytes.as_ref().map_or(0, Bytes::len)),
             Self::Vote(vote) => (1, vote.size()),
             Self::Requests { parts, bytes, .. } => (parts.len(), *bytes),

@@ -14,7 +14,7 @@ use super::{Storage, encode};
 use crate::storage::ReadError;
 use crate::storage::commit::hint::{HintCount, HintPage};
 use crate::storage::commit::mutation::Mutation;
-use crate::storage::commit::queue::{QueueClass, QueuedOperation};
+use crate::storage::commit::queue::QueuedOperation;
 use crate::storage::format::chunk::ChunkReadError;
 use crate::storage::format::keyspace;
 use crate::storage::read::scan;
@@ -27,7 +27,7 @@ impl Storage {
         let hint = encode(keyspace::hint_row(target, partition, key), record);
         let queued = hint.and_then(|record| {
             let operation = QueuedOperation { mutation: Mutation::Hint { target, partition, record }, done: None };
-            self.shared().queue.push(operation, QueueClass::Internal).map_err(|refused| refused.error)
+            self.shared().queue.push(operation).map_err(|refused| refused.error)
         });
         if queued.is_err() {
             self.shared().pending_dirty_marks.lock().insert((target, partition));
@@ -91,7 +91,7 @@ impl Storage {
     pub fn remove_hints(&self, target: NodeId, delivered: Vec<(PartitionId, Key, Stamp)>) {
         let rows = delivered.into_iter();
         let delivered = rows.map(|(partition, key, stamp)| (keyspace::hint_row(target, partition, &key), stamp));
-        self.submit(Mutation::RemoveHints { target, delivered: delivered.collect() }, QueueClass::Internal, None);
+        self.submit(Mutation::RemoveHints { target, delivered: delivered.collect() }, None);
     }
 
     /// Returns each target's hint counts as of the last sync. Known corrupt hints are excluded, as they cannot be
@@ -117,6 +117,6 @@ impl Storage {
     /// the push. That preserves the mark for a hint dropped during the push. Durable with the next sync.
     /// Dropped under overload: the partition is then pushed again, which is harmless.
     pub fn clear_dirty(&self, target: NodeId, partition: PartitionId, marks: u64) {
-        self.submit(Mutation::ClearDirty { target, partition, marks }, QueueClass::Internal, None);
+        self.submit(Mutation::ClearDirty { target, partition, marks }, None);
     }
 }

@@ -14,7 +14,6 @@ use super::Storage;
 use super::joined::JoinedCompletion;
 use crate::storage::commit::batch::{Vote, VoteRequest};
 use crate::storage::commit::mutation::Mutation;
-use crate::storage::commit::queue::QueueClass;
 use crate::storage::format::{keyspace, proposal};
 use crate::storage::read::digests;
 use crate::storage::read::scan::{self, OnCorrupt, PageOptions, RowKind, ScanPage, ScanQuery};
@@ -129,11 +128,7 @@ impl Storage {
         let joined = JoinedCompletion::new(votes.len(), Box::new(done));
         for vote in votes {
             let joined = Arc::clone(&joined);
-            self.submit(
-                Mutation::Vote(vote),
-                QueueClass::External,
-                Some(Box::new(move |outcome| joined.complete_one(outcome))),
-            );
+            self.submit(Mutation::Vote(vote), Some(Box::new(move |outcome| joined.complete_one(outcome))));
         }
     }
 
@@ -164,7 +159,7 @@ impl Storage {
             Ok(rows) => {
                 let more = rows.len() == limit;
                 let done = move |outcome: Result<(), WriteError>| done(outcome.map(|()| more));
-                self.submit(Mutation::RemoveRows { rows }, QueueClass::External, Some(Box::new(done)));
+                self.submit(Mutation::RemoveRows { rows }, Some(Box::new(done)));
             }
             Err(error) => done(Err(self.scan_error(error))),
         }
@@ -179,8 +174,8 @@ impl Storage {
         }
     }
 
-    /// Calls `done` once all previously accepted writes are durable.
+    /// Calls `done` once all previously accepted writes and hints are durable.
     pub fn settle(&self, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
-        self.submit(Mutation::RemoveRows { rows: Vec::new() }, QueueClass::External, Some(Box::new(done)));
+        self.submit(Mutation::Barrier, Some(Box::new(done)));
     }
 }

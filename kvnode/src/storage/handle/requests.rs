@@ -16,7 +16,6 @@ use super::Storage;
 use crate::storage::WriteError;
 use crate::storage::commit::batch::{DecidingVote, Vote, VoteRequest};
 use crate::storage::commit::mutation::{EncodedRecord, Mutation, Replies, RequestPart};
-use crate::storage::commit::queue::QueueClass;
 use crate::storage::format::{keyspace, proposal};
 
 /// A client's change of one key.
@@ -100,7 +99,7 @@ impl Storage {
             return on_commit(Ok(()));
         }
         let bytes = parts.iter().map(RequestPart::size).sum();
-        self.submit(Mutation::Requests { parts, bytes, replies }, QueueClass::External, Some(Box::new(on_commit)));
+        self.submit(Mutation::Requests { parts, bytes, replies }, Some(Box::new(on_commit)));
     }
 
     /// Converts a change for the committer, unless its value is too long or the disk is full.

@@ -19,7 +19,6 @@ use crate::runtime::safeguard::Safeguard;
 use crate::storage::WriteError;
 use crate::storage::commit::batch::VoteCutoff;
 use crate::storage::commit::mutation::Mutation;
-use crate::storage::commit::queue::QueueClass;
 use crate::storage::format::{chunk, keyspace, proposal, record};
 
 /// A page ends once the names of its selected rows take this much, which bounds the batch that removes them.
@@ -263,7 +262,7 @@ impl Storage {
             Ok(page) if !page.selected.is_empty() => {
                 let mutation = to_mutation(&page);
                 let done = move |outcome: Result<(), WriteError>| done(outcome.map(|()| page));
-                self.submit(mutation, QueueClass::External, Some(Box::new(done)));
+                self.submit(mutation, Some(Box::new(done)));
             }
             unchanged => done(unchanged),
         }
