@@ -20,6 +20,7 @@ NODES = "<!-- `make bench-peers` writes the costs of operations from here -->"
 ZONES = "<!-- `make bench-peers` writes the traffic between zones from here -->"
 DISTANCE = "<!-- `make bench-peers` writes the round trips from here -->"
 STALLS = "<!-- `make bench-peers` writes the stalls from here -->"
+BATCH_STALLS = "<!-- `make bench-peers` writes the stalls of batches from here -->"
 CHART_LOADS = ["put", "get", "5 % puts, Zipf", "50 % puts, Zipf"]
 MAIN_LOADS = [*CHART_LOADS, "put, 1 connection", "get, 1 connection", "put, 16 KiB", "get, 16 KiB"]
 
@@ -162,6 +163,16 @@ def write_stalls(docs: Path, parts: dict[str, Any]) -> None:
         f"(the median of {len(outages)} runs, from {number(min(outages))} to {number(max(outages))} ms)."
     )
     replace(docs, [STALLS, etcd, table(head, rows)])
+    write_batch_stalls(docs, stalls["batches"])
+
+
+def write_batch_stalls(docs: Path, faults: dict[str, dict[str, float]]) -> None:
+    rows = [
+        [name, number(it["rate"]), str(it["failed"]), number(it["longest_wait_millis"]), number(it["memory"])]
+        for name, it in faults.items()
+    ]
+    head = ["one node", "puts per second", "failed", "longest wait, ms", "peak memory of a node, MiB"]
+    replace(docs, [BATCH_STALLS, table(head, rows)])
 
 
 def replace(docs: Path, blocks: list[str]) -> None:

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+import batches
 from loads import ROUNDS, SIX_NODES, job, preloading_faults, running
 from network import Namespace
 from stores import Kvstore, Store, output
@@ -25,6 +26,8 @@ WARMUP_SECONDS = 1.0
 LEAD_SECONDS = 0.3
 # A node that returns must delay nobody either.
 RECOVERY_SECONDS = 1.5
+# After batches, it also has many hints to take.
+BATCH_RECOVERY_SECONDS = 3.0
 # etcd elects a leader within 2 s, or within 4 s after a split vote.
 LEADER_PAUSE_SECONDS = 4.0
 SHORT_PAUSE_SECONDS = 0.4
@@ -61,6 +64,11 @@ class FaultyNode:
             pause(self.store.pids[-1], SHORT_PAUSE_SECONDS)
             time.sleep(1 - SHORT_PAUSE_SECONDS)
 
+    def kill_and_restart(self) -> None:
+        os.kill(self.store.pids[-1], signal.SIGKILL)
+        time.sleep(self.seconds)
+        self.store.start()
+
     def hang_disk(self) -> None:
         hang_file = Path(os.environ["HUNG_DISKS"], self.address)
         try:
@@ -95,6 +103,11 @@ SCENARIOS = [
     Scenario("loses 20 % of its packets", lambda node: node.lose_packets(["saddr", "daddr"], 20)),
     Scenario("can send but not receive", lambda node: node.lose_packets(["daddr"])),
     Scenario("can receive but not send", lambda node: node.lose_packets(["saddr"])),
+]
+BATCH_SCENARIOS = [
+    Scenario("is healthy", FaultyNode.stay_healthy),
+    Scenario("is paused, and resumes", FaultyNode.pause_once),
+    Scenario("is killed, and returns", FaultyNode.kill_and_restart),
 ]
 
 
@@ -135,13 +148,32 @@ def measure_scenario(scenario: Scenario, namespace: Namespace, seconds: float) -
     return found
 
 
+def measure_batches(scenario: Scenario, namespace: Namespace, seconds: float) -> dict[str, float]:
+    with running(scenario.store) as (store,):
+
+        def inject_fault() -> None:
+            time.sleep(WARMUP_SECONDS + LEAD_SECONDS)
+            scenario.fault(FaultyNode(store, namespace, seconds))
+            time.sleep(BATCH_RECOVERY_SECONDS)
+
+        found = batches.send_during(inject_fault, store)
+        found["memory"] = batches.peak_memory_mib(store)
+        differences = batches.count_differences(store)
+    print(f"batches while one node {scenario.name}:", {key: round(value) for key, value in found.items()}, flush=True)
+    if differences:
+        raise RuntimeError(f"replicas differ in {differences} records after one node {scenario.name}")
+    return found
+
+
 def main(results: str, seconds: str = "5", selection: str = "") -> None:
     namespace = Namespace()
     outages = [etcd_outage_millis() for _ in range(0 if selection else ROUNDS)]
     with preloading_faults():
         selected = [scenario for scenario in SCENARIOS if selection in scenario.name]
         faults = {scenario.name: measure_scenario(scenario, namespace, float(seconds)) for scenario in selected}
-    Path(results).write_text(json.dumps({"etcd_outages_millis": outages, "faults": faults}))
+    selected = [scenario for scenario in BATCH_SCENARIOS if selection in f"batches while one node {scenario.name}"]
+    batched = {scenario.name: measure_batches(scenario, namespace, float(seconds)) for scenario in selected}
+    Path(results).write_text(json.dumps({"etcd_outages_millis": outages, "faults": faults, "batches": batched}))
 
 
 if __name__ == "__main__":
