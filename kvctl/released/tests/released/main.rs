@@ -22,3 +22,6 @@ mod v0_5_0 { mod libraries; mod paths; }
 #[rustfmt::skip]
 #[expect(unused, reason = "generated, and never called")]
 mod v0_6_0 { mod libraries; mod paths; }
+#[rustfmt::skip]
+#[expect(unused, reason = "generated, and never called")]
+mod v0_7_0 { mod libraries; mod paths; }

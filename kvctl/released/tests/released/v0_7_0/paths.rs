@@ -1,0 +1,2 @@
+//! @generated from release 0.7.0 by generate.py. Do not edit.
+
