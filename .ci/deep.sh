@@ -12,6 +12,7 @@
 #   faults      six minutes under faults, partly with 100 000 keys      ~10   kvnode, whatever orders, stores or moves
 #   churn       sessions, locks and rate limits through a GC cycle       ~4   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
+#   walks       kvctl's advice after random faults: locally, on hosts, in AWS 15 kvctl/src/{cluster,rolling,runner}
 #   upgrade     from 0.7.0 and back; the tests and clients since 0.3.0  ~30   kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the long emulator tests        30   infra/src/provider/aws
 #   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/cluster/aws, infra/src/provider/aws
@@ -77,12 +78,12 @@ prepare() {
     build="--workspace --no-default-features"
     case $1 in
     aws* | terraform* | opentofu | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
-    machines | whole-aws | takeover | arm) build=--workspace && sh .ci/hosts.sh ;;
+    machines | walks | whole-aws | takeover | arm) build=--workspace && sh .ci/hosts.sh ;;
     hosts | dist) sh .ci/hosts.sh ;;
     esac
     case $1 in aws-commands | terraform* | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
     case $1 in aws-commands) sh .ci/try-aws.sh --install ;; esac
-    case $1 in machines | hosts) sh .ci/playbooks.sh --install ;; esac
+    case $1 in machines | hosts | walks) sh .ci/playbooks.sh --install ;; esac
 }
 
 run() {
@@ -179,7 +180,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults churn resume upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults churn resume walks upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -194,7 +195,7 @@ for part; do
     arm) needed="qemu-aarch64 readelf haproxy nft" ;;
     fuzz) needed="c++ prlimit basenc" ;;
     health) needed="faketime mount nft ip prlimit" ;;
-    hosts) needed="nft debootstrap" ;;
+    hosts | walks) needed="nft debootstrap" ;;
     aws | locks) needed=faketime ;;
     opentofu | differential) needed="terraform micromamba" ;;
     kubernetes) needed="micromamba nft ip nsenter setpriv openssl" ;;

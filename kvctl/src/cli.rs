@@ -413,7 +413,8 @@ mod tests {
               --abandon                   Abandon an unfinished rolling restart: put drained nodes back in
                                           service and restart no others
               --timeout <DURATION>        Time limit for each step of a restarted node's return to service;
-                                          --exec and --reboot together are one step [default: 5m]
+                                          --exec and --reboot together are one step. Without it, --resume
+                                          keeps the roll's own [default: 5m]
               --dwell <DURATION>          How long a node must stay healthy before the next one is
                                           restarted; 0s skips the latency check [default: 3s]
               --accept-outage             Allow keys with one or two replicas to be unavailable while their

@@ -36,8 +36,6 @@ pub struct Session {
     pub(crate) accepts_risk: bool,
     /// Whether `cluster up` may start an empty store in the place of lost data.
     pub(crate) starts_empty: bool,
-    /// Whether `cluster up` has finished an interrupted roll of `node_settings` before its other work.
-    pub(crate) has_resumed_settings: bool,
     /// The region and profile of the AWS cluster that the command is about to create, which has no context yet.
     #[cfg(feature = "aws")]
     pub(crate) aws_access: Option<(String, Option<String>)>,
@@ -54,7 +52,6 @@ impl Session {
             tunnel_endpoints: Arc::default(),
             accepts_risk: false,
             starts_empty: false,
-            has_resumed_settings: false,
             #[cfg(feature = "aws")]
             aws_access: None,
         }

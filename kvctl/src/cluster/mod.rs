@@ -1,7 +1,8 @@
 //! The operations on clusters, between `commands` above and `provider` below. They take plain options, not flags.
 //!
 //! `dispatch` is the only place that chooses between `local`, `hosts` and `aws`. Those three never import each other.
-//! They share the modules below them, such as `layout`, `lifecycle`, `ring` and `health`. `verify` and `compare` build
+//! They share the modules below them, such as `layout`, `lifecycle`, `ring`, `unfinished` and `health`.
+//! `verify` and `compare` build
 //! on them. `credentials` and `monitoring` work with any provider through `dispatch::ClusterHandle`. `kubernetes` is
 //! no provider: it holds the Jobs of the Helm chart.
 //!
@@ -26,4 +27,5 @@ pub(crate) mod options;
 pub(crate) mod request;
 pub(crate) mod ring;
 pub(crate) mod spec_file;
+mod unfinished;
 pub(crate) mod verify;

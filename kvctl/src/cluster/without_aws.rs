@@ -19,11 +19,13 @@ use super::options::{
     AdoptOptions, AffectedCredentials, ApiAccess, DownOptions, PlanOptions, ShareOptions, TerraformOptions, UpOptions,
 };
 use super::request::ClusterRequest;
+use super::unfinished::Unfinished;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::nodes::credentials::NodeMetrics;
 use crate::runner::rolling::RollOptions;
 use crate::session::Session;
+use crate::state::ClusterDir;
 
 /// Returns the error that explains how to build kvctl with AWS support.
 pub(crate) fn unavailable() -> CommandError {
@@ -58,6 +60,10 @@ pub(crate) async fn terraform(_: &Session, _: &ClusterRequest, _: &TerraformOpti
 
 pub(crate) async fn rolling_restart(_: &Session, _: &ClusterRequest, _: &RollOptions) -> Result<Exit, CommandError> {
     Err(unavailable())
+}
+
+pub(crate) fn load_unfinished(dir: &ClusterDir) -> Unfinished {
+    Unfinished::load(dir)
 }
 
 pub(crate) fn recorded_settings(_: &AwsTarget) -> Result<RecordedSettings, CommandError> {

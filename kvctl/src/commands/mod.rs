@@ -69,6 +69,15 @@ pub(crate) async fn run_on(
         Preparation::RefreshCredentials => dispatch::refresh_credentials(session, Target::declared(target)).await,
     }
 
+    let exit = Box::pin(run_prepared(session, target, command)).await?;
+    // This comes last, because the command has fetched the state of a cluster in AWS.
+    if let Some(target) = target.filter(|_| properties::preview::is_preview(command)) {
+        dispatch::warn_of_unfinished(session, target);
+    }
+    Ok(exit)
+}
+
+async fn run_prepared(session: &Session, target: Option<&Target>, command: &Command) -> Result<Exit, CommandError> {
     match command {
         Command::Cluster(command) => cluster::run_on(session, target, command).await,
         Command::Kv(command) => kv::run(session, command).await,

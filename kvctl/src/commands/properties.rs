@@ -4,6 +4,8 @@
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "most commands have no dry run")]
+pub(super) mod preview;
 #[expect(clippy::wildcard_enum_match_arm, reason = "a command needs no alternative")]
 pub(super) mod unmanaged;
 

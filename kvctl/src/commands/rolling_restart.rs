@@ -44,7 +44,11 @@ pub struct RollingRestartArgs {
     /// Abandon an unfinished rolling restart: put drained nodes back in service and restart no others
     #[arg(long, conflicts_with_all = ["resume", "nodes", "zones", "max_unavailable", "dry_run", "upgrade", "config", "certs"])]
     pub abandon: bool,
-    /// Time limit for each step of a restarted node's return to service; --exec and --reboot together are one step
+    // This must precede `timeout`, whose parsing takes the value's source away.
+    #[command(flatten)]
+    timeout_source: TimeoutSource,
+    /// Time limit for each step of a restarted node's return to service; --exec and --reboot together are one step.
+    /// Without it, --resume keeps the roll's own
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = units::parse_duration_arg)]
     pub timeout: Duration,
     /// How long a node must stay healthy before the next one is restarted; 0s skips the latency check
@@ -63,6 +67,32 @@ pub struct RollingRestartArgs {
 impl RollingRestartArgs {
     pub(crate) fn select(&self) -> ClusterArguments<'_> {
         ClusterArguments::new(self.name.as_deref(), self.file.as_deref(), None)
+    }
+}
+
+/// Whether `--timeout` was typed. Its value cannot show that, because it has a default.
+#[derive(Debug, Clone)]
+struct TimeoutSource {
+    is_typed: bool,
+}
+
+impl clap::FromArgMatches for TimeoutSource {
+    fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self { is_typed: matches.value_source("timeout") == Some(clap::parser::ValueSource::CommandLine) })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|source| *self = source)
+    }
+}
+
+impl clap::Args for TimeoutSource {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
     }
 }
 
@@ -129,11 +159,12 @@ pub(crate) async fn run_on(
         dry_run: args.dry_run,
         resume: args.resume,
         abandon: args.abandon,
-        timeout: args.timeout,
+        timeout: (args.timeout_source.is_typed || !args.resume).then_some(args.timeout),
         soak: args.soak,
         accept_outage: args.accept_outage,
         change: args.desired.change(),
         patch: args.patch.patch(),
+        obstacle: None,
     };
     dispatch::rolling_restart(session, target, &options).await
 }

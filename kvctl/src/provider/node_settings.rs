@@ -73,9 +73,9 @@ fn parse_named(file: &str, text: &str) -> Result<NodeSettings, String> {
     Ok(values)
 }
 
-/// Returns the settings in a file that [`render_declared`] wrote, or `None` for any other file.
-pub(crate) fn read_declared(path: &Path) -> Option<NodeSettings> {
-    parse(read_text(path).ok()?.strip_prefix(DECLARED_HEADER)?).ok()
+/// Whether [`render_declared`] has written the file.
+pub(crate) fn is_declared(path: &Path) -> bool {
+    read_text(path).is_ok_and(|text| text.starts_with(DECLARED_HEADER))
 }
 
 fn read_text(path: &Path) -> Result<String, String> {

@@ -29,6 +29,20 @@ pub struct HostPatch {
     pub reboot: bool,
 }
 
+/// How far a host has got with its patch.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PatchState {
+    /// The command has succeeded, and the host has rebooted if it had to.
+    Done,
+    /// The command has succeeded. The node was started meanwhile, so the host has left the reboot to the roll.
+    AwaitsReboot,
+    /// The command still runs, or the host cannot be asked. The text says which.
+    Unfinished(String),
+    /// The command has failed, for this reason. The next restart runs it again.
+    Failed(String),
+}
+
 /// Whether a node restarts with the change or without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -2,14 +2,16 @@
 //!
 //! A driver makes no decisions. Every action is idempotent, and is bounded by the driver's own timeout.
 
+use std::collections::BTreeMap;
 use std::error::Error;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use infra::topology::NodeName;
 use kvnode_api::types::LeaseRequest;
 use serde::{Deserialize, Serialize};
 
-use super::change::{ChangeSide, RollChange};
+use super::change::{ChangeSide, PatchState, RollChange};
 use super::observation::ClusterObservation;
 use super::settings::ObservedSettings;
 
@@ -32,8 +34,7 @@ pub enum RollAction {
     Stop { node: String },
     /// Starts the daemon unless it is running.
     Start { node: String },
-    /// Succeeds only if the host shows that the roll's command has succeeded, and that it has rebooted if it had to.
-    /// After a failure, the next restart runs the command again.
+    /// Succeeds only if the host's patch is done. A roll asks [`RollDriver::patch_state`] instead.
     ConfirmPatch { node: String },
 }
 
@@ -140,6 +141,10 @@ pub enum LeaseRefused {
         /// The errors of the nodes that did not grant the lease.
         why: String,
     },
+    /// This machine's lock of the cluster cannot be used.
+    #[doc(hidden)]
+    #[error("{why}")]
+    Lock { why: String },
 }
 
 /// The provider-specific part of a roll.
@@ -180,6 +185,18 @@ pub trait RollDriver {
     #[doc(hidden)]
     fn settings(&self) -> impl Future<Output = ObservedSettings> {
         async { ObservedSettings::new() }
+    }
+
+    /// Returns the binary that a plain restart would give each node, where that need not be the running one.
+    #[doc(hidden)]
+    fn next_binaries(&self) -> BTreeMap<NodeName, PathBuf> {
+        BTreeMap::new()
+    }
+
+    /// Waits until a node's host has finished its patch, at most for the driver's timeout.
+    #[doc(hidden)]
+    fn patch_state(&self, node: &NodeName) -> impl Future<Output = PatchState> {
+        async { PatchState::Failed(ActionError::cannot_patch(node.as_str()).reason) }
     }
 }
 

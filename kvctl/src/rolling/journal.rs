@@ -3,6 +3,8 @@
 //! The journal is written before each action, so the last recorded action may or may not have happened. Each node's
 //! process identity shows which.
 
+use std::time::Duration;
+
 use infra::topology::NodeName;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +30,10 @@ pub struct RollJournal {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patch: Option<HostPatch>,
+    /// The time limit of each step. The default is omitted, for the same reason.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Duration>,
     #[serde(rename = "wish")]
     pub options: JournalOptions,
     /// The remaining nodes in order, including the current batch.
@@ -100,6 +106,7 @@ impl RollJournal {
             begun,
             change,
             patch: None,
+            timeout: None,
             options,
             left: nodes,
             batch: None,

@@ -97,11 +97,11 @@ impl LeaseTracker {
         }
     }
 
-    /// Returns the refusal message if another operator holds the lease.
+    /// Returns the refusal message if another operator may be at work.
     pub(super) fn taken_over(&self) -> Option<String> {
         self.refused
             .as_ref()
-            .filter(|(_, refusal)| matches!(refusal, LeaseRefused::Held { .. }))
+            .filter(|(_, refusal)| !matches!(refusal, LeaseRefused::TooFew { .. }))
             .map(|(_, refusal)| refusal.to_string())
     }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use infra::topology::NodeName;
 
+use super::change::PatchState;
 use super::driver::{ActionError, LeaseRefused, RollAction};
 use super::event::{RollEvent, RollEventKind, RollOutcome};
 use super::gate::RollGate;
@@ -21,6 +22,7 @@ use super::latency::RequestCounterSnapshot;
 use super::lease_tracker::LeaseTracker;
 use super::limits::RollLimits;
 use super::observation::ClusterObservation;
+use super::safety;
 
 /// The caller's next step.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,6 +31,9 @@ pub enum RollDecision {
     Lease,
     /// Save the journal, execute these actions concurrently, then call [`RollMachine::performed`].
     Act(Vec<RollAction>),
+    /// Ask the hosts of these nodes for their patches, then call [`RollMachine::checked_patches`].
+    #[doc(hidden)]
+    CheckPatches(Vec<NodeName>),
     /// Observe again after this delay.
     Wait(Duration),
     /// The run has finished.
@@ -41,8 +46,17 @@ pub(crate) enum RollGoal {
     Restart,
     /// The first half of a restart, with the same checks. The nodes stay down.
     Stop,
-    /// The second half of a restart. Nothing goes down, so no safety rule applies.
+    /// The second half of a restart.
     Start,
+    /// Gives stopped nodes the change, and starts them. They need only respond, because others may still be stopped.
+    StartChanged,
+}
+
+impl RollGoal {
+    /// Whether the run may take a node down. Otherwise it needs no safety rule, and no quorum for its lease.
+    const fn is_disruptive(self) -> bool {
+        matches!(self, Self::Restart | Self::Stop)
+    }
 }
 
 /// The current step of the roll's state machine.
@@ -88,6 +102,15 @@ pub struct RollRunSummary {
     pub failed_probes: u32,
     /// The nodes, gate and duration of the longest wait.
     pub slowest: Option<(Vec<NodeName>, RollGate, Duration)>,
+    /// The nodes that did not respond in the last observation.
+    #[doc(hidden)]
+    pub silent: Vec<NodeName>,
+    /// Whether a started node cannot serve yet, because too many others are down.
+    #[doc(hidden)]
+    pub lacks_quorum: bool,
+    /// Whether the run has ended because another command is at work.
+    #[doc(hidden)]
+    pub is_contended: bool,
 }
 
 /// The state machine of a roll.
@@ -197,8 +220,10 @@ impl RollMachine {
         if self.step == RollStep::Finished {
             return RollDecision::End(self.outcome.clone());
         }
+        self.tally.silent = observation.silent();
         if let Some(why) = self.lease.taken_over() {
             // Do not even undrain: the new lease holder may rely on the drain.
+            self.tally.is_contended = true;
             return self.finish_run(RollOutcome::NoLease { why });
         }
         if now < self.paused_until {
@@ -248,8 +273,25 @@ impl RollMachine {
             RollStep::Undo if was_last_attempt => self.step = RollStep::Finished,
             RollStep::Undo => {}
             RollStep::Probe => self.probe_failed(now, error),
-            RollStep::ConfirmPatch => self.patch_failed(error),
             _ => self.retry_or_fail(now, error),
+        }
+    }
+
+    /// Records the results of the last [`RollDecision::CheckPatches`].
+    #[doc(hidden)]
+    pub fn checked_patches(&mut self, now: Duration, states: Vec<PatchState>) {
+        // A host reports a failure only once, so that comes first.
+        let most_urgent = states.into_iter().max_by_key(|state| match state {
+            PatchState::Done => 0,
+            PatchState::AwaitsReboot => 1,
+            PatchState::Unfinished(_) => 2,
+            PatchState::Failed(_) => 3,
+        });
+        match most_urgent {
+            None | Some(PatchState::Done) => self.enter(RollStep::Probe, now),
+            Some(PatchState::AwaitsReboot) => self.repeat_batch(now),
+            Some(PatchState::Unfinished(awaited)) => self.gate_timed_out(now, RollGate::Restart, awaited),
+            Some(PatchState::Failed(why)) => self.patch_failed(why),
         }
     }
 
@@ -266,7 +308,7 @@ impl RollMachine {
         if self.attempts >= self.limits.attempts {
             self.outcome = RollOutcome::Failed { what: error.reason.clone() };
             self.enter(RollStep::HandleFailure, now);
-        } else if self.step == RollStep::Restart && self.goal == RollGoal::Start {
+        } else if self.step == RollStep::Restart && !self.goal.is_disruptive() {
             self.enter(RollStep::Drain, now);
         } else if self.step == RollStep::Restart {
             // The restart may have happened despite the error, so repeat the checks that precede it.
@@ -287,7 +329,6 @@ impl RollMachine {
                 self.enter(RollStep::Gate(RollGate::Restart), now);
             }
             RollStep::Undrain => self.enter(RollStep::Gate(RollGate::Service), now),
-            RollStep::ConfirmPatch => self.enter(RollStep::Probe, now),
             RollStep::Probe => {
                 self.record_gate_passed(RollGate::Probe, now, "write-read in each zone".to_owned());
                 self.enter(RollStep::Soak, now);
@@ -310,12 +351,20 @@ impl RollMachine {
                 self.handle_failure(now, observation);
                 None
             }
+            // Waiting would not help, and would keep the operator from starting the next node.
+            RollStep::Gate(RollGate::Service) | RollStep::Probe
+                if self.goal == RollGoal::Start && safety::lacks_quorum(observation) =>
+            {
+                self.tally.lacks_quorum = true;
+                self.finish_batch(now);
+                None
+            }
             RollStep::Gate(gate) => self.await_gate(gate, now, observation),
             RollStep::Undrain | RollStep::ConfirmPatch | RollStep::Probe if self.is_renewal_due(now) => {
                 Some(RollDecision::Lease)
             }
             RollStep::Undrain => Some(self.undrain()),
-            RollStep::ConfirmPatch => Some(self.act_on_batch(|node| RollAction::ConfirmPatch { node })),
+            RollStep::ConfirmPatch => Some(RollDecision::CheckPatches(self.batch_names())),
             RollStep::Probe => {
                 Some(RollDecision::Act(vec![RollAction::Probe { through: self.one_of_each_zone(observation) }]))
             }
@@ -323,6 +372,10 @@ impl RollMachine {
             RollStep::Undo => Some(self.undo(now)),
             RollStep::Finished => Some(RollDecision::End(self.outcome.clone())),
         }
+    }
+
+    fn batch_names(&self) -> Vec<NodeName> {
+        self.journal.batch.as_ref().map(RestartBatch::names).unwrap_or_default()
     }
 
     /// Returns the same action for each node of the batch.
@@ -346,8 +399,7 @@ impl RollMachine {
     }
 
     fn emit(&mut self, now: Duration, kind: RollEventKind) {
-        let nodes = self.journal.batch.as_ref().map(RestartBatch::names).unwrap_or_default();
-        self.events.push(RollEvent { at_ms: millis(now), nodes, news: kind });
+        self.events.push(RollEvent { at_ms: millis(now), nodes: self.batch_names(), news: kind });
     }
 
     /// Emits a `Waiting` event if the reason has changed.

@@ -38,6 +38,11 @@ impl ClusterObservation {
         self.nodes.keys().filter_map(|node| Some((node, self.report(node)?)))
     }
 
+    /// Returns the nodes that did not respond.
+    pub(crate) fn silent(&self) -> Vec<NodeName> {
+        self.nodes.keys().filter(|node| self.report(node).is_none()).cloned().collect()
+    }
+
     /// Iterates over each responding peer's view of `node`, which is `None` if the peer does not know it.
     pub fn reported_about<'a>(
         &'a self,

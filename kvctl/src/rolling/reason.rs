@@ -115,9 +115,7 @@ impl UnsafeReason {
     pub fn remedy(&self) -> String {
         match self {
             Self::NoRing => "form the ring: kvctl cluster up".to_owned(),
-            Self::Silent { node, .. } => {
-                format!("bring {node} back: kvctl node start {node}, or kvctl cluster up")
-            }
+            Self::Silent { node, .. } => silent_node_remedy(node),
             Self::NotReady { node, .. } => {
                 format!("see the log of {node}: kvctl logs; restart it alone: kvctl rolling-restart --node {node}")
             }
@@ -129,13 +127,18 @@ impl UnsafeReason {
                 format!("repair the network between {observer} and {node}: kvctl node list")
             }
             Self::Quorum { missing, .. } if !missing.is_empty() => {
-                format!("bring {} back first: kvctl cluster up", format_nodes(missing))
+                format!("bring {} back first; see: kvctl cluster status", format_nodes(missing))
             }
             Self::Quorum { .. } => "restart fewer nodes at once: --max-unavailable 1".to_owned(),
             Self::Copies { .. } => "accept that these keys are unavailable meanwhile: --accept-outage".to_owned(),
             Self::Rejected { .. } => "correct that, and repeat the command".to_owned(),
         }
     }
+}
+
+/// Returns the remedy for a node that does not respond, where the cause is not known.
+pub(crate) fn silent_node_remedy(node: &NodeName) -> String {
+    format!("start {node}: kvctl node start {node}; if its machine or disk is gone: kvctl cluster up")
 }
 
 const fn plural_suffix(count: u64) -> &'static str {
@@ -147,7 +150,7 @@ const fn skew_direction(millis: i64) -> &'static str {
 }
 
 /// Formats a list of nodes: `a1`, `a1 and b1`, `a1, b1 and 3 more`.
-pub(super) fn format_nodes(nodes: &[NodeName]) -> String {
+pub(crate) fn format_nodes(nodes: &[NodeName]) -> String {
     match nodes {
         [] => "nobody".to_owned(),
         [one] => one.to_string(),

@@ -79,6 +79,13 @@ impl NodeHealthSets {
     }
 }
 
+/// Whether some partition has too few replicas that may be serving.
+pub(super) fn lacks_quorum(observation: &ClusterObservation) -> bool {
+    let serving = NodeHealthSets::of(observation).serving;
+    let mut partitions = observation.ring.iter().flat_map(|ring| &ring.partitions);
+    partitions.any(|replicas| replicas.iter().filter(|node| serving.contains(*node)).count() <= replicas.len() / 2)
+}
+
 /// Returns the reason why a node is not ready. Draining counts as one.
 fn not_ready_reason(report: &RollNodeReport) -> Option<String> {
     match &report.not_ready {

@@ -45,4 +45,6 @@ mod terminal;
 mod terraform;
 mod tour;
 mod verify;
+#[path = "../it/cluster/walk.rs"]
+mod walk;
 mod xml;

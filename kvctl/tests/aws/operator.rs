@@ -143,7 +143,7 @@ fn status_doctor_and_the_audit_log_come_from_the_nodes() {
         EmulatedInstance::all(&bed).into_iter().find(|it| it.read("etc/kvstore/kvnode.toml").contains("name = \"b1\""));
     let pid = b1.expect("its instance").read("pid");
     assert!(Command::new("kill").args(["-KILL", pid.trim()]).status().is_ok_and(|status| status.success()));
-    let advice = "kvctl rolling-restart --node b1";
+    let advice = "kvctl node start b1";
     assert_output(kvctl_with_plugin(&bed, "cluster status"), 10, &["DEGRADED", "one more failure would stop", advice]);
     assert_output(
         kvctl_with_plugin(&bed, "cluster status -o json"),
@@ -151,7 +151,7 @@ fn status_doctor_and_the_audit_log_come_from_the_nodes() {
         &["\"conditions\"", "\"next_failure\"", "\"kinds\""],
     );
     assert_output(kvctl_with_plugin(&bed, "doctor"), 10, &["TROUBLE", "kvstore-dev: health", advice]);
-    bed.kvctl("rolling-restart --node b1 --dwell 0s").exits(0);
+    bed.kvctl("node start b1").exits(0);
     assert_output(kvctl_with_plugin(&bed, "doctor"), 0, &["HEALTHY"]);
 
     bed.kvctl("token create app").exits(0);

@@ -31,6 +31,8 @@ mod released;
 mod remote;
 mod signals;
 mod steps;
+#[path = "../it/cluster/walk.rs"]
+mod walk;
 
 use cluster::HostsCluster;
 
@@ -161,14 +163,30 @@ fn hosts_are_added_and_replaced_under_load() {
 #[test]
 #[ignore = "deep: hosts"]
 fn hosts_get_settings_patches_and_reboots_under_load() {
-    if can_run() {
-        let machines = cluster::NODES.map(|[name, _, address]| [name, address]);
-        maintenance::run_all(&mut HostsCluster::boot_with(
-            &needs::base_rootfs(),
-            &cluster::ansible_bin_dir(),
-            &machines,
-        ));
+    if let Some(mut cluster) = boot_three_hosts() {
+        maintenance::run_all(&mut cluster);
     }
+}
+
+#[test]
+#[ignore = "deep: hosts"]
+fn sick_hosts_keep_their_quorum_and_get_their_settings() {
+    if let Some(mut cluster) = boot_three_hosts() {
+        maintenance::run_on_sick_cluster(&mut cluster);
+    }
+}
+
+#[test]
+#[ignore = "deep: walks"]
+fn advice_leads_back_to_health_on_a_walk() {
+    if let Some(mut cluster) = boot_three_hosts() {
+        maintenance::walk(&mut cluster);
+    }
+}
+
+fn boot_three_hosts() -> Option<HostsCluster> {
+    let machines = cluster::NODES.map(|[name, _, address]| [name, address]);
+    can_run().then(|| HostsCluster::boot_with(&needs::base_rootfs(), &cluster::ansible_bin_dir(), &machines))
 }
 
 #[test]

@@ -3,20 +3,25 @@
 //! The hosts themselves are asked what has happened. A machine that reboots ends its container, so the test plays the
 //! firmware and starts it again.
 
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use kvnode_runtime::clock;
+use nix::sched::{CloneFlags, setns};
 use serde_json::json;
 
 use crate::background::BackgroundKvctl;
 use crate::cluster::{HostsCluster, NODES};
 use crate::operator::HostsOperator;
 use crate::steps::SHOW_PROCESS;
+use crate::walk::{self, WalkedCluster};
 
 const CLIENTS: usize = 2;
 const UP: &str = "cluster up -f three.yaml";
 const BOOT_ID: &str = "cat /proc/sys/kernel/random/boot_id";
 const COUNT_RUNS: &str = "cat /var/tmp/runs 2>/dev/null | wc -l";
+const AWAIT_PATCH: &str = "while systemctl is-active --quiet kvstore-patch; do sleep 0.2; done";
 /// The exit status of systemd-nspawn when the machine reboots.
 const REBOOT_EXIT_CODE: i32 = 133;
 const TIMEOUT: Duration = Duration::from_secs(400);
@@ -53,13 +58,26 @@ fn run_firmware(cluster: &mut HostsCluster, mut is_done: impl FnMut(&HostsCluste
     let deadline = clock::monotonic_now() + TIMEOUT;
     while !is_done(cluster) {
         assert!(clock::monotonic_now() < deadline, "{:?}", std::fs::read_to_string(cluster.file("roll.log")));
-        for host in &mut cluster.hosts {
-            if let Some(status) = host.running.as_mut().expect("it runs").try_wait().expect("our child") {
-                assert_eq!(status.code(), Some(REBOOT_EXIT_CODE));
-                host.start(&[]);
-            }
-        }
+        power_on_rebooted(cluster);
         clock::pause_thread(Duration::from_millis(100));
+    }
+}
+
+fn power_on_rebooted(cluster: &mut HostsCluster) {
+    for host in &mut cluster.hosts {
+        if let Some(status) = host.running.as_mut().expect("it runs").try_wait().expect("our child") {
+            assert_eq!(status.code(), Some(REBOOT_EXIT_CODE));
+            host.start(&[]);
+        }
+    }
+}
+
+/// Creates the cluster with these settings, and installs [`PATCH`].
+fn create(cluster: &mut HostsCluster, settings: &str) {
+    write_spec(cluster, settings);
+    run(cluster, &format!("{UP} --kvnode kvnode"), 0);
+    for host in &cluster.hosts {
+        host.run(&format!("cat >/usr/local/bin/patch-host <<'END'\n{PATCH}\nEND\nchmod +x /usr/local/bin/patch-host"));
     }
 }
 
@@ -86,16 +104,12 @@ fn run_with_late_boot(cluster: &mut HostsCluster, line: &str, exit: i32, delay: 
 }
 
 pub(crate) fn run_all(cluster: &mut HostsCluster) {
-    write_spec(cluster, "{max-value-size: 2KiB}");
-    run(cluster, &format!("{UP} --kvnode kvnode"), 0);
+    create(cluster, "{max-value-size: 2KiB}");
     assert_large_values_are_accepted(cluster, [false; 3]);
     let load = HostsOperator::new(cluster).start_load_on(&NODES, CLIENTS);
 
     dry_run_asks_the_first_node(cluster);
     one_node_stops_and_starts(cluster);
-    for host in &cluster.hosts {
-        host.run(&format!("cat >/usr/local/bin/patch-host <<'END'\n{PATCH}\nEND\nchmod +x /usr/local/bin/patch-host"));
-    }
     failed_command_stops_the_roll(cluster);
     reboots_survive_a_kill_and_a_lost_connection(cluster);
     settings_arrive_after_an_abandoned_and_a_killed_roll(cluster);
@@ -192,4 +206,135 @@ fn reboots_survive_a_kill_and_a_lost_connection(cluster: &mut HostsCluster) {
     run(cluster, "rolling-restart --node c1 --dwell 0s --exec X=%n;echo${IFS}$X>/var/tmp/text", 0);
     assert_eq!(cluster.host("c1").run("cat /var/tmp/text"), "%n");
     assert_eq!(on_each(cluster, BOOT_ID), rebooted);
+}
+
+pub(crate) fn run_on_sick_cluster(cluster: &mut HostsCluster) {
+    create(cluster, "{max-value-size: 2KiB}");
+    started_node_defers_its_reboot(cluster);
+    abandoned_patch_takes_no_second_node(cluster);
+    stopped_node_starts_with_the_declared_settings(cluster);
+    partial_upgrade_causes_no_restarts(cluster);
+}
+
+fn started_node_defers_its_reboot(cluster: &mut HostsCluster) {
+    let boots = on_each(cluster, BOOT_ID);
+    cluster.host("b1").run("touch /var/tmp/hold");
+    run(cluster, "rolling-restart --node b1 --dwell 0s --timeout 6s --reboot --exec patch-host", 12);
+    run(cluster, "node start b1", 0);
+
+    // The test waits less long than the default timeout, so this also shows that the roll keeps its own.
+    let mut resumed = start(cluster, "rolling-restart --resume --dwell 0s");
+    assert_eq!(resumed.wait().code(), Some(12), "{}", resumed.output());
+    assert!(resumed.output().contains("the patch of b1 is still running"), "{}", resumed.output());
+
+    // The reboot waits for the roll, and the roll for a node that has failed meanwhile.
+    cluster.host("a1").run("systemctl stop kvnode");
+    cluster.host("b1").run(&format!("rm /var/tmp/hold; {AWAIT_PATCH}"));
+    assert!(run(cluster, "rolling-restart --resume --dwell 0s --timeout 2m", 14).contains("a1 does not answer"));
+    assert_eq!(on_each(cluster, BOOT_ID), boots);
+
+    run(cluster, "node start a1", 0);
+    run(cluster, "rolling-restart --resume --dwell 0s --timeout 2m", 0);
+    assert_eq!(cluster.host("b1").run(COUNT_RUNS), "1");
+    assert_ne!(cluster.host("b1").run(BOOT_ID), boots[1]);
+
+    run(cluster, "rolling-restart --node c1 --dwell 0s --reboot --exec systemctl${IFS}start${IFS}kvnode", 0);
+    assert_ne!(cluster.host("c1").run(BOOT_ID), boots[2]);
+}
+
+fn abandoned_patch_takes_no_second_node(cluster: &mut HostsCluster) {
+    let boots = on_each(cluster, BOOT_ID);
+    cluster.host("b1").run("touch /var/tmp/hold");
+    run(cluster, "rolling-restart --node b1 --dwell 0s --timeout 6s --reboot --exec patch-host", 12);
+    assert!(run(cluster, "rolling-restart --abandon", 0).contains("systemctl kill kvstore-patch"));
+    run(cluster, "node start b1", 0);
+    run(cluster, "node stop a1", 0);
+    cluster.host("b1").run(&format!("rm /var/tmp/hold; {AWAIT_PATCH}"));
+    run(cluster, "kv put key value", 0);
+    run(cluster, "node start a1", 0);
+
+    // The printed command ends a patch that hangs, and the node comes back by itself.
+    cluster.host("c1").run("touch /var/tmp/hold");
+    run(cluster, "rolling-restart --node c1 --dwell 0s --timeout 6s --reboot --exec patch-host", 12);
+    run(cluster, "rolling-restart --abandon", 0);
+    cluster.host("c1").run(&format!("systemctl kill kvstore-patch; {AWAIT_PATCH}; systemctl is-active kvnode"));
+    assert_eq!(on_each(cluster, BOOT_ID), boots);
+}
+
+fn stopped_node_starts_with_the_declared_settings(cluster: &mut HostsCluster) {
+    run_firmware(cluster, |cluster| HostsOperator::new(cluster).run("node stop b1").is_ok());
+    assert!(run(cluster, "cluster status", 10).contains("start b1: kvctl node start b1"));
+    write_spec(cluster, "{max-value-size: 64KiB}");
+
+    let reported = run(cluster, UP, 0);
+    assert_large_values_are_accepted(cluster, [true; 3]);
+    assert_eq!(reported.matches("2KiB -> 64KiB").count(), 2, "the running nodes keep their files until their roll");
+    assert!(reported.contains("b1 (canary)") && reported.contains("a1 (canary)"));
+    assert_eq!(reported.lines().filter(|line| line.contains("drained")).count(), 2, "b1 starts only once");
+}
+
+fn partial_upgrade_causes_no_restarts(cluster: &mut HostsCluster) {
+    let mut binary = std::fs::read(cluster.file("kvnode")).expect("a program");
+    binary.push(b'\n');
+    testkit::executable::write(&cluster.file("next"), binary);
+    run(cluster, "rolling-restart --node a1 --dwell 0s --upgrade next", 0);
+
+    let processes = on_each(cluster, SHOW_PROCESS);
+    let reported = run(cluster, UP, 0);
+    assert_eq!(on_each(cluster, SHOW_PROCESS), processes);
+
+    let (_, advice) = reported.split_once("to switch: kvctl ").expect("advice");
+    run(cluster, advice.lines().next().expect("a line"), 0);
+    assert!(!run(cluster, "cluster status", 0).contains("a restart is due"));
+}
+
+struct HostsWalk<'a>(&'a mut HostsCluster);
+
+impl WalkedCluster for HostsWalk<'_> {
+    const COMMANDS: &'static [&'static str] = &[
+        "cluster down",
+        "rolling-restart --dwell 0s --timeout LIMIT --reboot --node NODE",
+        // This patch lasts until the faults end.
+        "rolling-restart --dwell 0s --timeout 30s --reboot --exec patch-host --node NODE",
+    ];
+    const LIMIT: &'static str = "3m";
+    const FIRST_NODE_TIME: Duration = Duration::from_secs(5);
+
+    fn command(&self, line: &str) -> Command {
+        HostsOperator::new(self.0).command(&line.replace("cluster.yaml", "three.yaml"))
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.0.file(name)
+    }
+
+    fn prepare(&self, settings: &str) {
+        write_spec(self.0, settings);
+        for host in &self.0.hosts {
+            drop(host.try_run("touch /var/tmp/hold"));
+        }
+    }
+
+    /// systemd would start the node again within seconds. A host that is rebooting has no node to crash.
+    fn crash(&self, node: &str) {
+        drop(self.0.host(node).try_run("systemctl kill --signal=KILL kvnode; systemctl stop kvnode"));
+    }
+
+    fn tick(&mut self) {
+        power_on_rebooted(self.0);
+    }
+
+    fn end_faults(&self) {
+        for host in &self.0.hosts {
+            drop(host.try_run("rm -f /var/tmp/hold"));
+        }
+    }
+}
+
+pub(crate) fn walk(cluster: &mut HostsCluster) {
+    create(cluster, "{}");
+    let network = std::fs::File::open(format!("/run/netns/{}", cluster.lab.name)).expect("the network");
+    let enter_network = move || setns(network, CloneFlags::CLONE_NEWNET).expect("root may");
+    let addresses = NODES.map(|[_, _, address]| format!("{address}:8080").parse().expect("an address"));
+    walk::run(HostsWalk(cluster), addresses, enter_network, Duration::from_secs(600));
 }

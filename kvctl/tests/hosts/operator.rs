@@ -66,9 +66,13 @@ impl<'a> HostsOperator<'a> {
 
     /// Like [`Self::run`], in the background. Each wrapper replaces itself, so the child is kvctl.
     pub(crate) fn start(&self, line: &str, log: &str) -> BackgroundKvctl {
+        BackgroundKvctl::spawn(&mut self.command(line), self.cluster.file(log), BACKGROUND_TIMEOUT)
+    }
+
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.cluster.lab.name]).args(self.arguments(line)).stdin(Stdio::null());
-        BackgroundKvctl::spawn(&mut command, self.cluster.file(log), BACKGROUND_TIMEOUT)
+        command
     }
 
     fn arguments(&self, line: &str) -> Vec<String> {

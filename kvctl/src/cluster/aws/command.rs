@@ -21,6 +21,7 @@ use crate::cluster::options::{
     AdoptOptions, DownOptions, PlanOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
 };
 use crate::cluster::request::ClusterRequest;
+use crate::cluster::unfinished::repair_refusal;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -92,7 +93,7 @@ pub(crate) async fn up(session: &Session, request: &ClusterRequest, options: &Up
 async fn repair(session: &Session, request: &ClusterRequest, options: &UpOptions) -> Result<Exit, CommandError> {
     let selected = load_cluster(session, request, SecretUse::Required).await?;
     if !has_record(&selected.dir)? {
-        return Err(repair_only::refusal(&format!("{} has no state in {}", selected.name, selected.network.region())));
+        return Err(repair_refusal(&format!("{} has no state in {}", selected.name, selected.network.region())));
     }
     let recorded = resolve(session, &ClusterRequest::recorded(&selected.state_entry.label))?;
     let target = &Box::pin(place_in_vpc(session, recorded, PlacementPurpose::Inspect)).await?;

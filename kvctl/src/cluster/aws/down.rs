@@ -7,7 +7,7 @@
 use kvnode_runtime::clock;
 
 use super::account::failure::{self, CommandStage};
-use super::account::repair_record::RepairRecord;
+use super::account::markers::load_unfinished;
 use super::account::{daemon_record, volumes};
 use super::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
 use super::engine::sdk::down::SdkRemoval;
@@ -17,6 +17,7 @@ use super::resources::kept_bucket;
 use super::resources::remains::{self, Remains};
 use super::state::AwsCommand;
 use crate::cluster::options::DownOptions;
+use crate::cluster::unfinished::RepairRecord;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -72,9 +73,12 @@ async fn take_down(
 
         // Once the instances are gone, no attachment shows which volumes are the nodes' own.
         transaction.lock().await?;
-        volumes::record_observed(target, &removal.observed)?;
-        // The first deletion publishes this. A scheduled repair would otherwise undo a `down` that stops halfway.
-        daemon_record::record_repairs(target, RepairRecord { is_down: true, ..RepairRecord::default() })?;
+        // A record that cannot be read may still be the only place that has the ids of detached volumes.
+        if load_unfinished(&target.dir).unreadable_record.is_none() {
+            volumes::record_observed(target, &removal.observed)?;
+            // The first deletion publishes this. A scheduled repair would otherwise undo a `down` that stops halfway.
+            daemon_record::record_repairs(target, RepairRecord { is_down: true, ..RepairRecord::default() })?;
+        }
     }
 
     let result = Box::pin(delete_resources(command, &engine, &proposal, removal, delete_data)).await;

@@ -8,20 +8,22 @@ use infra::topology::NodeName;
 
 use super::account::connection::{AwsTarget, resolve};
 use super::account::daemon_record;
-use super::nodes::replace;
 use super::nodes::roll_driver::find_instances;
 use super::state::{self, AwsCommand, SecretUse, Transaction, in_transaction};
 use crate::cluster::aws_target::saved_spec_file;
-use crate::cluster::lifecycle::node_settings::SettingsRollout;
+use crate::cluster::lifecycle::node_settings::{SettingsProvider, SettingsRollout};
 use crate::cluster::options::UpOptions;
 use crate::cluster::request::ClusterRequest;
+use crate::cluster::unfinished::{Unfinished, admit_roll};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::artifacts;
+use crate::provider::node_settings;
 use crate::rolling::change::RollChange;
 use crate::rolling::driver::RollDriver;
 use crate::rolling::journal::RollJournal;
-use crate::runner::rolling::{Roll, RollOptions, RollPurpose, effective_change, journal_file};
+use crate::rolling::settings::ObservedSettings;
+use crate::runner::rolling::{Roll, RollOptions, RollPurpose, effective_change};
 use crate::session::Session;
 
 pub(crate) async fn run(
@@ -52,23 +54,41 @@ pub(crate) async fn run(
     Box::pin(in_transaction(session, &target, secrets, locked_roll)).await
 }
 
-/// Rolls out the file's `node_settings` for `up`, which holds the directory's lock. Returns whether any node restarted.
-pub(super) async fn roll_out_settings(command: AwsCommand<'_>, up: &UpOptions) -> Result<bool, CommandError> {
-    let AwsCommand { session, target, transaction } = command;
-    let Some(declared) = &target.declared_settings else { return Ok(false) };
-    if up.plan.is_some() {
-        session.ui.note("note: a saved plan restarts no node for node_settings; to apply them, run up with -f alone");
-        return Ok(false);
+impl SettingsProvider for AwsCommand<'_> {
+    async fn observe(&self) -> Result<ObservedSettings, CommandError> {
+        Ok(find_instances(self.session, self.target, &RollChange::default()).await?.settings().await)
     }
 
-    // As in `plan`, a silent agent is no reason to restart a node that was launched or last rolled with these settings.
-    let recorded = daemon_record::recorded_settings(target)?;
-    let assumed = Some(&recorded.values);
-    let observe = async || Ok(find_instances(session, target, &RollChange::default()).await?.settings().await);
-    let rollout = SettingsRollout { session, dir: &target.dir, declared, assumed, accept_outage: up.accept_outage };
-    let has_rolled =
-        rollout.run(observe, async |options| Box::pin(roll(session, target, Some(transaction), options)).await).await?;
+    async fn roll(&self, options: &RollOptions) -> Result<Exit, CommandError> {
+        roll(self.session, self.target, Some(self.transaction), options).await
+    }
+}
 
+pub(super) type AwsSettingsRollout<'a> = SettingsRollout<'a, AwsCommand<'a>>;
+
+/// Prepares the rollout of the file's `node_settings` for `up`. A saved plan has none.
+pub(super) fn settings_rollout<'a>(command: AwsCommand<'a>, up: &'a UpOptions) -> AwsSettingsRollout<'a> {
+    let AwsCommand { session, target, .. } = command;
+    let declared = target.declared_settings.as_ref().filter(|_| up.plan.is_none());
+    // As in `plan`, a silent agent is no reason to restart a node that was launched or last rolled with these settings.
+    let assumed = Some(node_settings::parse(&target.network.draft().node_settings).unwrap_or_default());
+    SettingsRollout { assumed, ..SettingsRollout::new(session, &target.dir, command, declared, up) }
+}
+
+/// Finishes the rollout, and records the settings for new instances. Returns whether any node has changed.
+pub(super) async fn finish_settings(rollout: &AwsSettingsRollout<'_>) -> Result<bool, CommandError> {
+    let AwsCommand { session, target, transaction } = rollout.provider;
+    let Some(declared) = rollout.declared else {
+        if target.declared_settings.is_some() {
+            session
+                .ui
+                .note("note: a saved plan restarts no node for node_settings; to apply them, run up with -f alone");
+        }
+        return Ok(false);
+    };
+
+    let has_rolled = rollout.finish().await?;
+    let recorded = daemon_record::recorded_settings(target)?;
     if !recorded.is_declared || recorded.values != *declared {
         transaction.lock().await?;
         daemon_record::record_declared_settings(target, declared)?;
@@ -96,17 +116,13 @@ async fn roll(
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
     let dir = target.dir.clone();
-    let unfinished = journal_file::load(&dir)?;
+    let unfinished = Unfinished::load(&dir);
+    let journal = admit_roll(&dir, options, &unfinished)?;
     let restarts_nodes = !options.abandon && !options.dry_run;
-    if restarts_nodes && unfinished.as_ref().is_some_and(replace::is_replacement) {
-        return Err(CommandError::new(Exit::Refused, "an instance replacement is unfinished")
-            .hint(format!("nothing was changed; {}", replace::RESUME_HINT))
-            .hint("to abandon it: kvctl rolling-restart --abandon"));
-    }
 
-    let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_remote_change)?;
+    let change = effective_change(&dir, options, journal.as_ref(), artifacts::store_remote_change)?;
     let driver = find_instances(session, target, &change).await?;
-    let rolled = rolled_nodes(target, options, unfinished.as_ref());
+    let rolled = rolled_nodes(target, options, journal.as_ref());
 
     let changes_secrets = change.certificates && !options.abandon;
     match transaction {
@@ -114,7 +130,8 @@ async fn roll(
         Some(transaction) => transaction.lock().await?,
         None => {}
     }
-    let mut result = Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change.clone()).await;
+    let roll = Roll { session, options, dir: &dir, driver: &driver, unfinished_roll: unfinished.roll_report() };
+    let mut result = roll.run(journal, change.clone()).await;
     // `up` rolls only the nodes that differ, and records the settings itself.
     if restarts_nodes && options.purpose == RollPurpose::RollingRestart && matches!(result, Ok(Exit::Ok)) {
         result = daemon_record::record_roll(session, target, &change, &rolled).map(|()| Exit::Ok);
@@ -122,7 +139,7 @@ async fn roll(
 
     // The instances are cleaned up after a failure too. The change's files stay while the roll can be resumed.
     driver.leave().await;
-    if !options.dry_run && journal_file::load(&dir)?.is_none() {
+    if !options.dry_run && Unfinished::load(&dir).roll.is_none() {
         let files_in_use = BTreeSet::new();
         artifacts::remove_unused(&dir, &files_in_use);
     }

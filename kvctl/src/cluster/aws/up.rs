@@ -14,22 +14,23 @@ use kvnode_runtime::clock;
 
 use super::account::connection::AwsConnection;
 use super::account::failure::{CommandStage, DURING_UP};
-use super::account::repair_record::RepairRecord;
+use super::account::markers::load_unfinished;
 use super::account::{daemon_record, volumes};
 use super::change::StagesOutcome;
 use super::engine::interface::{Engine, UpSummary};
 use super::engine::sdk::up::SdkEngine;
 use super::engine::terraform::up::TerraformEngine;
-use super::nodes::boot::BootMonitor;
+use super::nodes::boot::{BootMonitor, stopped_error};
 use super::nodes::{credentials, jobs};
 use super::observation::PendingChange;
 use super::resources::remains;
-use super::rolling_restart::roll_out_settings;
+use super::rolling_restart::{AwsSettingsRollout, finish_settings, settings_rollout};
 use super::safeguards::report::SafeguardReport;
 use super::safeguards::{alerts, lost_data};
 use super::state::AwsCommand;
 use crate::cluster::lifecycle::save_context;
 use crate::cluster::options::UpOptions;
+use crate::cluster::unfinished::RepairRecord;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -54,6 +55,9 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     let began = clock::monotonic_now();
     let connected = engine.connection();
 
+    let rollout = &settings_rollout(command, options);
+    Box::pin(rollout.resume()).await?;
+
     // Renewing certificates would make the saved plan of `--plan` stale.
     if options.plan.is_none() {
         Box::pin(credentials::renew_due(command, connected)).await?;
@@ -72,7 +76,8 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
         let finish_unchanged = async {
             pending.nodes.end()?;
             volumes::record(target, &pending.resources.plan)?;
-            let summary = Box::pin(finish(command, engine, options, &boots, began, CommandStage::Untouched)).await?;
+            cure_unready(rollout, &boots).await?;
+            let summary = Box::pin(finish(command, engine, rollout, &boots, began, CommandStage::Untouched)).await?;
             engine.report(&summary, None, &pending.resources.plan)
         };
         return warn_of_cost_on_failure(command, connected, finish_unchanged.await).await;
@@ -82,14 +87,23 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
 
     let apply_and_finish = async {
         job_change.stop_disabled(command, connected).await;
+        cure_unready(rollout, &boots).await?;
         let remaining = apply_change(command, engine, &pending, &plan, &boots).await?;
         volumes::record(target, &remaining)?;
 
-        let summary = Box::pin(finish(command, engine, options, &boots, began, DURING_UP)).await?;
+        let summary = Box::pin(finish(command, engine, rollout, &boots, began, DURING_UP)).await?;
         Box::pin(engine.apply_postponed(&remaining)).await?;
         engine.report(&summary, Some(&plan), &remaining)
     };
     warn_of_cost_on_failure(command, connected, apply_and_finish.await).await
+}
+
+/// Gives unready nodes the settings before `up` waits for them. Nodes that the load balancer finds healthy need no look.
+async fn cure_unready(rollout: &AwsSettingsRollout<'_>, boots: &BootMonitor<'_>) -> Result<(), CommandError> {
+    if boots.may_have_unready_nodes() {
+        Box::pin(rollout.cure_unready()).await?;
+    }
+    Ok(())
 }
 
 /// Retries failed boots, applies the stages of the node change, and then `plan`. Returns what remains to be changed.
@@ -146,7 +160,7 @@ async fn warn_of_cost_if_half_built<T>(
     connected: &AwsConnection,
     result: Result<T, CommandError>,
 ) -> Result<T, CommandError> {
-    if result.is_err() && daemon_record::is_first_start(command.target).unwrap_or_default() {
+    if result.is_err() && load_unfinished(&command.target.dir).is_first_start {
         return warn_of_cost_on_failure(command, connected, result).await;
     }
     result
@@ -181,7 +195,7 @@ async fn observe_and_check<'a>(
 async fn finish<'a>(
     command: AwsCommand<'a>,
     engine: &'a impl Engine,
-    options: &UpOptions,
+    rollout: &AwsSettingsRollout<'_>,
     boots: &BootMonitor<'_>,
     began: Instant,
     stage: CommandStage,
@@ -198,13 +212,22 @@ async fn finish<'a>(
     let starts_sharing_secrets = false;
     transaction.record_up(connected, starts_sharing_secrets).await?;
 
+    let stopped = Box::pin(boots.find_stopped()).await?;
     if let Some(timeout) = engine.node_timeout() {
-        boots.await_nodes(timeout).await?;
+        if stopped.is_empty() { boots.await_nodes(timeout).await? } else { boots.await_new_nodes(timeout).await? }
     }
     credentials::resume_pending(command, connected).await?;
     Box::pin(jobs::install(command, connected)).await?;
     Box::pin(alerts::upgrade_nodes_role(session, &target.network, connected)).await;
-    let settings_changed = Box::pin(roll_out_settings(command, options)).await?;
+
+    // With a load balancer, success means that every node serves.
+    if !stopped.is_empty() && target.network.has_load_balancer() {
+        return Err(stopped_error(&stopped));
+    }
+    let settings_changed = Box::pin(finish_settings(rollout)).await?;
+    if !stopped.is_empty() {
+        Box::pin(boots.warn_of_stopped()).await?;
+    }
 
     Ok(UpSummary {
         cluster: target.name.as_str(),

@@ -11,11 +11,11 @@ use crate::cluster::layout::Provider;
 use crate::cluster::lifecycle::listing::ListedCluster;
 use crate::cluster::lifecycle::save_context;
 use crate::cluster::request::ClusterRequest;
-use crate::cluster::{aws, aws_target, hosts, local};
+use crate::cluster::unfinished::Unfinished;
+use crate::cluster::{aws, hosts, local};
 use crate::context::{ClusterContext, Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::provider::hosts::cluster_state;
-use crate::runner::rolling::journal_file;
 use crate::session::Session;
 use crate::state::ClusterDir;
 
@@ -100,28 +100,20 @@ pub(crate) async fn run_doctor_checks(
     for dir in &local_dirs {
         add(dir.cluster().as_str(), local::doctor_checks(dir, check_data).await);
         add(dir.cluster().as_str(), token_expiry::doctor_checks(dir));
-        add(dir.cluster().as_str(), check_unfinished_roll(dir));
+        add(dir.cluster().as_str(), Unfinished::load(dir).doctor_checks());
     }
     for name in on_hosts {
         add(name.as_str(), check_hosts(session, name.as_str(), check_data).await);
-        add(name.as_str(), check_unfinished_roll(&cluster_state::cluster_dir(state_dir, &name)));
+        add(name.as_str(), Unfinished::load(&cluster_state::cluster_dir(state_dir, &name)).doctor_checks());
     }
     for listed in in_aws {
         add(&listed.name, Box::pin(aws::checks(session, &listed.name, check_data)).await);
-        if let Ok(target) = aws_target::resolve(&session.detached(), &ClusterRequest::recorded(&listed.name)) {
-            add(&listed.name, check_unfinished_roll(&target.dir));
-        }
     }
     for (name, context) in remotes {
         add(&name, remote::doctor_checks(session, &context, check_data).await);
     }
 
     Ok(checks)
-}
-
-fn check_unfinished_roll(dir: &ClusterDir) -> Vec<DoctorCheck> {
-    let unfinished = journal_file::find_unfinished(dir).into_iter();
-    unfinished.map(|roll| DoctorCheck::new("roll", CheckGrade::Warning, roll.summary).with_fix(roll.advice)).collect()
 }
 
 /// Whether a local cluster has recorded a kvnode binary that still exists.

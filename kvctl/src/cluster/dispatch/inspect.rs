@@ -1,4 +1,5 @@
-//! Looks at a target before its provider runs: what are its settings, does it have its token, and is it locked?
+//! Looks at a target before its provider runs: what are its settings, does it have its token, is it locked, and
+//! what is unfinished?
 //!
 //! Nothing here changes a cluster.
 
@@ -10,6 +11,7 @@ use infra::topology::Topology;
 
 use super::target::Target;
 use crate::cluster::layout::Provider;
+use crate::cluster::unfinished::Unfinished;
 use crate::cluster::{aws, aws_target, hosts, local};
 use crate::error::CommandError;
 use crate::provider::local::observe::NodeClients;
@@ -66,6 +68,21 @@ pub(super) fn require_admin_token(session: &Session, target: &Target) -> Result<
     Ok(secrets::check_admin_token(&cluster.dir)?)
 }
 
+/// Returns what this machine knows to be unfinished in a cluster. `None` if it cannot load the cluster.
+pub(super) fn load_unfinished(session: &Session, target: &Target) -> Option<Unfinished> {
+    let dir = inspect(session, target).ok()?.dir;
+    Some(if target.provider().ok()? == Provider::Aws { aws::load_unfinished(&dir) } else { Unfinished::load(&dir) })
+}
+
+/// Warns of the unfinished work that a preview does not show.
+pub(crate) fn warn_of_unfinished(session: &Session, target: &Target) {
+    if let Some(mut unfinished) = load_unfinished(session, target) {
+        // This mark outlasts a complete `down`, and the preview shows which resources exist.
+        unfinished.repairs.is_down = false;
+        unfinished.warn(session);
+    }
+}
+
 /// The command that holds a cluster's lock.
 #[derive(PartialEq, Eq)]
 pub(crate) struct LockHolder {
@@ -110,7 +127,7 @@ async fn lease_refusal_on_hosts(
             Box::pin(hosts::open_for_context(session, &cluster.label, hosts::NeededNodes::All)).await;
             lease_refusal(&cluster.dir, topology).await
         }
-        held @ LeaseRefused::Held { .. } => Some(held),
+        other => Some(other),
     }
 }
 

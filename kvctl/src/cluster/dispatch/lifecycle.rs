@@ -4,13 +4,11 @@
 
 use infra::spec::Specification;
 
-use super::inspect::{inspect, require_admin_token};
-use super::operations::rolling_restart;
+use super::inspect::require_admin_token;
 use super::target::{Location, Target};
 use super::unused_input::{check_given_token, warn_of_unused_settings};
 use crate::cluster::health::remote;
 use crate::cluster::layout::Provider;
-use crate::cluster::lifecycle::node_settings;
 use crate::cluster::options::{
     AdoptOptions, DownOptions, PlanOptions, ShareOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
 };
@@ -50,12 +48,7 @@ pub(crate) async fn terraform(
     ) {
         warn_of_unused_settings(session, target);
     }
-
-    let mut session = session.clone();
-    if matches!(options.step, TerraformStep::Apply { plan: None, .. }) {
-        session.has_resumed_settings = Box::pin(resume_settings(&session, target)).await?;
-    }
-    aws::terraform(&session, &target.request, options).await
+    aws::terraform(session, &target.request, options).await
 }
 
 /// Creates, repairs or changes a cluster. After an interruption a second call resumes.
@@ -83,9 +76,6 @@ pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) 
     ];
     refuse_foreign_options(provider, &options.tools, &aws_only)?;
     require_admin_token(&session, target)?;
-    if !options.dry_run && !options.repair_only && options.plan.is_none() {
-        session.has_resumed_settings = Box::pin(resume_settings(&session, target)).await?;
-    }
 
     let result = match provider {
         Provider::Local => local::up(&session, &target.request, options).await,
@@ -94,27 +84,6 @@ pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) 
     };
     match result {
         Err(error) if options.keep_context => Err(session.ui.caller.repeat_for_up(error, "--keep-context")),
-        result => result,
-    }
-}
-
-/// Finishes the node on which an earlier [`up`] was interrupted while it rolled out `node_settings`. That node may be
-/// drained, and `up` would wait in vain for it. Returns whether there was such a roll.
-async fn resume_settings(session: &Session, target: &Target) -> Result<bool, CommandError> {
-    if target.request.node_settings().is_none() {
-        return Ok(false);
-    }
-    // The command itself reports a cluster that cannot be loaded.
-    let Ok(cluster) = inspect(session, target) else { return Ok(false) };
-    cluster.dir.check_unlocked()?;
-
-    let roll = async |options: &_| rolling_restart(session, target, options).await;
-    match node_settings::finish_interrupted(session, &cluster.dir, &roll).await {
-        // The cluster may first need the repairs of `up`, which then tries again.
-        Err(error) if error.exit() != Exit::Interrupted => {
-            session.ui.warn(format!("warning: {}", error.message()));
-            Ok(false)
-        }
         result => result,
     }
 }

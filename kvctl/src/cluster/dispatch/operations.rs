@@ -3,13 +3,14 @@
 //! A provider that lacks an operation is refused here, with a hint at the alternative.
 
 use super::handle::ClusterHandle;
-use super::inspect::require_admin_token;
+use super::inspect::{find_lock_holder, load_unfinished, require_admin_token, warn_of_unfinished};
 use super::target::{Target, TargetSource};
 use crate::cluster::layout::Provider;
 use crate::cluster::lifecycle::node_settings::RecordedSettings;
 use crate::cluster::logs::{LogOptions, LogSink};
 use crate::cluster::options::ApiAccess;
 use crate::cluster::request::ClusterRequest;
+use crate::cluster::unfinished::{Operation, admit};
 use crate::cluster::verify::{self, Input, VerifyOptions};
 use crate::cluster::{aws, hosts, local};
 use crate::context::ClusterContext;
@@ -17,7 +18,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::process::ProcessRecord;
 use crate::runner::drill::{DrillOptions, DrillOutcome};
-use crate::runner::rolling::RollOptions;
+use crate::runner::rolling::{RollOptions, RollPurpose};
 use crate::session::Session;
 
 /// Opens the ssh or SSM tunnels that a command needs. They stay open at least until the result is dropped.
@@ -90,6 +91,12 @@ pub(crate) async fn rolling_restart(
         return Err(CommandError::usage("--reboot and --exec are for clusters on hosts").hint(hint));
     }
 
+    let mut options = options.clone();
+    if options.purpose == RollPurpose::NodeStop && options.dry_run {
+        options.obstacle = Box::pin(find_stop_obstacle(session, target)).await;
+    }
+    let options = &options;
+
     // A file only selects the cluster: the hosts' driver would save its edits. In AWS it may be needed to find the state.
     let recorded = &target.request.without_changes();
     let exit = match provider {
@@ -102,7 +109,18 @@ pub(crate) async fn rolling_restart(
     if replaces_settings && recorded_settings(session, target).is_ok_and(|recorded| recorded.is_declared) {
         session.ui.warn("warning: --config replaces the node_settings of cluster.yaml, and up -f will restore them");
     }
+    if options.purpose == RollPurpose::NodeStart {
+        warn_of_unfinished(session, target);
+    }
     Ok(exit)
+}
+
+/// Returns why `node stop` would be refused, whatever the health of the nodes.
+async fn find_stop_obstacle(session: &Session, target: &Target) -> Option<String> {
+    if let Err(refusal) = admit(Operation::StopNode, &load_unfinished(session, target)?) {
+        return Some(refusal.message().to_owned());
+    }
+    find_lock_holder(session, target).await.map(|holder| holder.description)
 }
 
 /// Returns the settings that a cluster's new nodes get, from this machine's copy of its state.

@@ -17,6 +17,7 @@ pub(super) mod health_checks;
 pub(super) mod last_backup;
 pub(super) mod machine_checks;
 pub(crate) mod relay;
+mod remedies;
 pub(crate) mod remote;
 pub(crate) mod render;
 #[cfg(test)]

@@ -19,10 +19,10 @@ use super::store_summary::StoreSummary;
 use super::verdict::{self, HealthEvaluation, StatusVerdict};
 use super::{EndpointView, HealthSurvey, certificates, render, single_copy};
 use crate::cluster::health;
+use crate::cluster::unfinished::{Unfinished, UnfinishedReport};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::observe::{NodeClients, configured_endpoint};
-use crate::runner::rolling::journal_file::{self, UnfinishedRoll};
 use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::state::certificate_plan::CertificatePlan;
@@ -48,8 +48,8 @@ struct StatusReport<'a, H> {
     /// The ring change in progress; absent on a stable ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     change: Option<&'a RingChangeDocument>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    unfinished_roll: Option<&'a UnfinishedRoll>,
+    #[serde(flatten)]
+    unfinished: UnfinishedReport,
     nodes: &'a [NodeStatusRow],
     /// The status of each host, if the cluster uses the hosts provider.
     #[serde(skip_serializing_if = "<[H]>::is_empty")]
@@ -121,7 +121,7 @@ pub(crate) struct ClusterAssessment {
     is_managed: bool,
     /// The advice if no node responds because certificates have expired.
     pub(crate) expiry_advice: Option<String>,
-    unfinished_roll: Option<UnfinishedRoll>,
+    pub(super) unfinished: Unfinished,
 }
 
 impl ClusterAssessment {
@@ -194,7 +194,7 @@ impl ClusterAssessment {
             change,
             is_managed: false,
             expiry_advice: None,
-            unfinished_roll: None,
+            unfinished: Unfinished::default(),
         }
     }
 
@@ -220,16 +220,24 @@ impl ClusterAssessment {
         self
     }
 
-    pub(crate) fn with_unfinished_roll(self, dir: &ClusterDir) -> Self {
-        Self { unfinished_roll: journal_file::find_unfinished(dir), ..self }
-    }
-
     /// Warns of risks that do not affect the verdict.
     pub(crate) fn print_warnings(&self, session: &Session) {
-        let single_copy = self.health().and_then(|health| single_copy::warning(health.replicas, health.nodes.len()));
-        for warning in single_copy.into_iter().chain(self.unfinished_roll.as_ref().map(UnfinishedRoll::warning)) {
+        self.warn_of_single_copy(session);
+        self.unfinished.warn(session);
+    }
+
+    pub(crate) fn warn_of_single_copy(&self, session: &Session) {
+        if let Some(warning) =
+            self.health().and_then(|health| single_copy::warning(health.replicas, health.nodes.len()))
+        {
             session.ui.warn(warning);
         }
+    }
+
+    /// Whether the cluster has a report from a node.
+    #[cfg(feature = "aws")]
+    pub(crate) fn responds(&self, node: &NodeName) -> bool {
+        self.health().iter().flat_map(|health| &health.nodes).any(|it| it.name == node.as_str() && it.report.is_some())
     }
 
     pub(crate) fn health(&self) -> Option<&HealthDocument> {
@@ -264,7 +272,7 @@ impl ClusterAssessment {
             partitions: self.health().map(partition_availability).unwrap_or_default(),
             details: self.details(),
             change: self.change.as_ref(),
-            unfinished_roll: self.unfinished_roll.as_ref(),
+            unfinished: self.unfinished.report(),
             nodes: &self.rows,
             hosts,
         })

@@ -106,7 +106,7 @@ fn check_facts(host: &Host, facts: &HostFacts, now: i64) -> Vec<DoctorCheck> {
         None => "nodes refuse writes when it is nearly full: make room",
     };
     [
-        ("service", grade_service(facts), "see its log: kvctl logs; start it: kvctl cluster up"),
+        ("service", grade_service(facts), "see its log: kvctl logs; to bring it back, see: kvctl cluster status"),
         ("clock", grade_clock(facts), "synchronize the clock with chrony or systemd-timesyncd"),
         ("disk", grade_disk(facts), disk_fix),
         ("certificate", grade_certificate(facts, now), "kvctl certs renew"),

@@ -3,25 +3,27 @@
 //! This file builds the driver that reaches the hosts over ssh. The procedures are in `runner::rolling` and
 //! `runner::drill`.
 
-use std::path::Path;
-
 use super::access;
 use super::failure::from_ssh;
 use super::observation::check_upgrade_compatible;
 use super::target::{HostsTarget, resolve};
+use crate::cluster::lifecycle::node_settings::{SettingsProvider, warn_of_ignored_settings};
 use crate::cluster::request::ClusterRequest;
+use crate::cluster::unfinished::{Unfinished, admit_roll};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::roll::{Error, HostsRollDriver};
-use crate::provider::hosts::settings;
+use crate::provider::hosts::service;
 use crate::provider::hosts::ssh::Ssh;
 use crate::provider::local::artifacts;
-use crate::provider::node_settings::{self, MAX_CONFIG_BYTES};
+use crate::provider::node_settings;
+use crate::provider::nodes::lease_guard::LeaseGuard;
 use crate::rolling::change::RollChange;
+use crate::rolling::settings::ObservedSettings;
 use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
-use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
+use crate::runner::rolling::{Roll, RollOptions, effective_change};
 use crate::session::Session;
-use crate::state::{ClusterDir, read_bounded};
+use crate::state::ClusterDir;
 
 /// Restarts the nodes in turn, or continues the unfinished restart that the journal records.
 pub(crate) async fn rolling_restart(
@@ -31,16 +33,17 @@ pub(crate) async fn rolling_restart(
 ) -> Result<Exit, CommandError> {
     let target = resolve(session, request)?;
     let dir = target.dir.clone();
-    let unfinished = journal_file::load(&dir)?;
-    let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_change)?;
+    let unfinished = Unfinished::load(&dir);
+    let journal = admit_roll(&dir, options, &unfinished)?;
+    let change = effective_change(&dir, options, journal.as_ref(), artifacts::store_change)?;
 
     // The binary of an unfinished roll was checked when that roll began.
-    let is_new_roll = unfinished.is_none();
+    let is_new_roll = journal.is_none();
     if is_new_roll && let Some(binary) = change.program.as_deref() {
         check_upgrade_compatible(session, &target, binary).await?;
     }
     if let Some(config) = &change.config {
-        warn_of_ignored_settings(session, config);
+        warn_of_ignored_settings(session, config, |_| true);
     }
     // The driver would report this too, but with another exit code and the path of the file's copy.
     if let Some(config) = &options.change.config
@@ -57,29 +60,36 @@ pub(crate) async fn rolling_restart(
     access::open_tunnels(session, &target).await?;
     // A dry run uploads nothing.
     let uploaded = RollChange { program: change.program.clone().filter(|_| !options.dry_run), ..change.clone() };
-    let patch = options.effective_patch(unfinished.as_ref());
-    let driver = build_driver(session, target, &uploaded)?.with_patch(patch, options.timeout);
-    Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await
+    let driver = build_driver(session, target, &uploaded)?
+        .with_patch(options.effective_patch(journal.as_ref()))
+        .with_step_timeout(options.effective_timeout(journal.as_ref()))
+        .with_lease_guard(LeaseGuard::new(options.purpose.is_part_of_up()));
+    Roll { session, options, dir: &dir, driver: &driver, unfinished_roll: unfinished.roll_report() }
+        .run(journal, change)
+        .await
+}
+
+/// Rolls out `node_settings` to the hosts that the cluster's directory records.
+pub(super) struct HostsSettings<'a> {
+    pub(super) session: &'a Session,
+    pub(super) ssh: &'a Ssh,
+    /// The request without its changes.
+    pub(super) recorded: ClusterRequest,
+}
+
+impl SettingsProvider for HostsSettings<'_> {
+    async fn observe(&self) -> Result<ObservedSettings, CommandError> {
+        Ok(service::observe_settings(self.ssh, resolve(self.session, &self.recorded)?.hosts.hosts()).await)
+    }
+
+    async fn roll(&self, options: &RollOptions) -> Result<Exit, CommandError> {
+        rolling_restart(self.session, &self.recorded, options).await
+    }
 }
 
 fn remove_files_of_earlier_rolls(dir: &ClusterDir, change: &RollChange) {
     let files_in_use = change.program.iter().chain(&change.config).cloned().collect();
     artifacts::remove_unused(dir, &files_in_use);
-}
-
-/// Warns of settings in the `--config` file that kvctl overrides. An unreadable file is left for the driver to report.
-fn warn_of_ignored_settings(session: &Session, config: &Path) {
-    let Ok(Some(bytes)) = read_bounded(config, MAX_CONFIG_BYTES) else { return };
-    let ignored = settings::find_ignored(&config.to_string_lossy(), &String::from_utf8_lossy(&bytes));
-    if ignored.is_empty() {
-        return;
-    }
-    let advice =
-        if ignored.contains(&"data-dir") { "; for data on another disk, set data_dir in cluster.yaml" } else { "" };
-    session.ui.warn(format!(
-        "warning: --config cannot change {}, which kvctl sets for each node{advice}",
-        ignored.join(", ")
-    ));
 }
 
 pub(crate) async fn drill(

@@ -61,7 +61,7 @@ pub(super) async fn up(session: &Session, request: &ClusterRequest, up: &UpOptio
     if up.dry_run {
         return plan::run(session, &resolve(session, request)?, request.node_settings(), binary, ansible).await;
     }
-    let options = up::HostsUpOptions { request, binary, ansible, timeout: up.timeout, accept_outage: up.accept_outage };
+    let options = up::HostsUpOptions { request, binary, ansible, up };
     up::run(session, &options).await
 }
 

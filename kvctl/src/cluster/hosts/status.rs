@@ -14,6 +14,7 @@ use serde::Serialize;
 use super::observation::{self, HostObservation};
 use super::target::HostsTarget;
 use crate::cluster::health::status::{self, ClusterAssessment};
+use crate::cluster::unfinished::Unfinished;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::facts::{HostFacts, SystemdService};
@@ -52,7 +53,6 @@ pub(crate) struct HostStatusRow {
 pub(super) async fn run(session: &Session, target: &HostsTarget) -> Result<Exit, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
     let (assessment, observations) = assess(&ssh, target).await?;
-    let assessment = assessment.with_unfinished_roll(&target.dir);
     let now = kvnode_runtime::clock::wall_seconds().cast_signed();
     let rows: Vec<HostStatusRow> = observations.iter().map(|observed| host_row(observed, now)).collect();
     if session.is_machine_readable() {
@@ -91,7 +91,14 @@ pub(super) async fn assess<'a>(
     }
 
     let assessment = ClusterAssessment::from_processes(target.name().as_str(), topology, &processes, &clients).await;
-    Ok((assessment.with_certificates(&target.dir, &CertificatePlan::of_topology(topology)), observations))
+    let assessment = assessment.with_certificates(&target.dir, &CertificatePlan::of_topology(topology));
+
+    let can_start = |node: &NodeName| {
+        let observed = observations.iter().find(|observed| observed.host.node.name == *node);
+        observed.is_some_and(|observed| observed.facts.as_ref().is_ok_and(HostFacts::only_needs_start))
+    };
+    let assessment = assessment.with_remedies(Unfinished::load(&target.dir), can_start).with_lower_floor_advice();
+    Ok((assessment, observations))
 }
 
 /// Returns the state that a node reports, or `None` if it does not respond.

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use infra::hosts::{Host, Hosts};
+use infra::hosts::Host;
 use infra::topology::NodeName;
 use kvclient::Client;
 use kvnode_api::types::NodeDocument;
@@ -15,25 +15,30 @@ use kvnode_runtime::clock;
 use serde_json::json;
 
 use super::change::{DEFAULT_TIMEOUT, HostChange, RESUME_HINT};
+use super::disruptions::HostsSettings;
 use super::progress::AnsibleDisplay;
 use super::requirements::{self, Inspections};
 use super::target::{HostsTarget, read, resolve};
-use super::{access, credentials, disruptions, failure, lost_data, observation};
+use super::{access, credentials, failure, lost_data, observation};
 use crate::advice::quote_path;
 use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::node_settings::SettingsRollout;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::{UpNodeReport, UpReport};
 use crate::cluster::lifecycle::{certificates, partitions, save_context};
+use crate::cluster::options::UpOptions;
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::ring::resize::RingResizer;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::digest::sha256;
 use crate::provider::hosts::ansible::{AnsibleBinary, AnsibleWorkspace, Playbook, PlaybookResult};
+use crate::provider::hosts::cluster_state::HostsState;
 use crate::provider::hosts::facts::HostFacts;
+use crate::provider::hosts::inventory::AnsibleInventory;
+use crate::provider::hosts::settings::{SharedSettings, with_engine};
 use crate::provider::hosts::ssh::Ssh;
-use crate::provider::hosts::{cluster_state, inventory, read_token, service};
+use crate::provider::hosts::{cluster_state, inventory, read_token};
 use crate::provider::local::launch;
 use crate::provider::local::observe::NodeClients;
 use crate::session::Session;
@@ -49,10 +54,7 @@ pub(super) struct HostsUpOptions<'a> {
     pub(super) request: &'a ClusterRequest,
     pub(super) binary: Option<&'a Path>,
     pub(super) ansible: Option<&'a Path>,
-    /// The timeout of the whole command, if `--timeout` was given.
-    pub(super) timeout: Option<Duration>,
-    /// Whether the roll of `node_settings` may make keys unavailable.
-    pub(super) accept_outage: bool,
+    pub(super) up: &'a UpOptions,
 }
 
 /// Checks the hosts, has the plan confirmed, saves the local state, and only then changes the hosts.
@@ -62,12 +64,16 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     check_local_inputs(session, &target)?;
     let ssh = observation::ssh_client(session, &target)?;
 
-    let lock = target.dir.lock()?;
+    let _lock = target.dir.lock()?;
+    let provider = HostsSettings { session, ssh: &ssh, recorded: options.request.without_changes() };
+    let rollout = &SettingsRollout::new(session, &target.dir, provider, options.request.node_settings(), options.up);
+    rollout.resume().await?;
+
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
     let mut target = resolve(session, options.request)?;
 
     let ansible = find_ansible(session, options.ansible).await?;
-    let change = observe_all(session, &target, &ssh, options).await?;
+    let ObservedHosts { change, stopped } = observe_all(session, &target, &ssh, options).await?;
     let reachable_hosts = change.absent.exclude_from(target.desired.hosts());
     let inspections = requirements::check(session, &ssh, &target.desired, &reachable_hosts).await?;
 
@@ -84,38 +90,28 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     }
     prepare_cluster_dir(session, &mut target, options.binary)?;
 
-    let deadline = UpDeadline::new(began, options.timeout, DEFAULT_TIMEOUT);
-    let run =
-        HostsUpRun { session, ssh: &ssh, ansible, change: &change, inspections, deadline, timeout: options.timeout };
+    // The playbook would start the stopped nodes with the recorded settings.
+    let timeout = options.up.timeout;
+    let deadline = UpDeadline::new(began, timeout, DEFAULT_TIMEOUT);
+    let earlier_settings = with_engine(&target.state.settings, target.desired.draft().engine);
+    if target.state.formed && rollout.start_stopped(&stopped).await? {
+        target.state = HostsState::load(&target.dir)?;
+    }
+
+    let run = HostsUpRun { session, ssh: &ssh, ansible, change: &change, inspections, rollout, deadline, timeout };
+    let workspace = run.first_workspace(&target, &stopped, &earlier_settings)?;
     if !change.absent.is_empty() {
-        let absent_hosts_error = run.start_reachable_nodes(&target).await?;
+        let absent_hosts_error = run.start_reachable_nodes(&target, &workspace).await?;
         return Err(absent_hosts_error);
     }
 
     let is_new_cluster = !target.state.formed;
-    let hosts_changed = run.apply(&mut target).await?;
-    // A roll takes the lock itself.
-    drop(lock);
-    let settings_changed = Box::pin(roll_out_settings(session, &ssh, &target, options)).await?;
+    let hosts_changed = run.apply(&mut target, &workspace).await?;
+    let settings_changed = rollout.finish().await?;
     let changed = hosts_changed || is_new_cluster || !resize_plan.is_empty() || settings_changed;
 
     let stale = nodes_needing_restart(&ssh, &target).await;
     print_report(session, &target, changed, &stale, began)
-}
-
-/// Rolls out the file's `node_settings`, and returns whether any node restarted.
-async fn roll_out_settings(
-    session: &Session,
-    ssh: &Ssh,
-    target: &HostsTarget,
-    options: &HostsUpOptions<'_>,
-) -> Result<bool, CommandError> {
-    let Some(declared) = options.request.node_settings() else { return Ok(false) };
-    let recorded = options.request.without_changes();
-    let observe = async || Ok(service::observe_settings(ssh, target.hosts.hosts()).await);
-    let rollout =
-        SettingsRollout { session, dir: &target.dir, declared, assumed: None, accept_outage: options.accept_outage };
-    rollout.run(observe, async |roll| disruptions::rolling_restart(session, &recorded, roll).await).await
 }
 
 fn check_local_inputs(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
@@ -148,13 +144,19 @@ fn warn_if_api_certificate_toggled(session: &Session, target: &HostsTarget) {
     }
 }
 
+struct ObservedHosts {
+    change: HostChange,
+    /// The staying nodes that are set up, but do not run.
+    stopped: Vec<NodeName>,
+}
+
 /// Observes the hosts and runs the checks that can fail before anything is installed or started.
 async fn observe_all(
     session: &Session,
     target: &HostsTarget,
     ssh: &Ssh,
     options: &HostsUpOptions<'_>,
-) -> Result<HostChange, CommandError> {
+) -> Result<ObservedHosts, CommandError> {
     let task = session.ui.progress().task("hosts");
     task.waiting("connecting over ssh");
     let observations = observation::observe(ssh, &target.hosts).await;
@@ -172,7 +174,8 @@ async fn observe_all(
 
     let binary = select_binary(session, target, options.binary)?;
     observation::check_binary_compatible(&binary, managed.iter().map(|(host, facts)| (*host, facts)))?;
-    Ok(change)
+    let stopped = managed.iter().filter(|(_, facts)| facts.is_stopped()).map(|(host, _)| host.node.name.clone());
+    Ok(ObservedHosts { change, stopped: stopped.collect() })
 }
 
 /// Finds Ansible: the given path, else the configured one, else the one in the search path.
@@ -238,15 +241,15 @@ struct HostsUpRun<'a> {
     ansible: AnsibleBinary,
     change: &'a HostChange,
     inspections: Inspections,
+    rollout: &'a SettingsRollout<'a, HostsSettings<'a>>,
     deadline: UpDeadline,
     timeout: Option<Duration>,
 }
 
 impl HostsUpRun<'_> {
     /// Brings all hosts to their desired state. Returns whether Ansible changed anything.
-    async fn apply(&self, target: &mut HostsTarget) -> Result<bool, CommandError> {
-        let workspace = self.workspace(target, &target.hosts, UNCHANGED_HINT)?;
-        let mut changed = self.set_up(&workspace, self.change.queryable.hosts()).await?.changed();
+    async fn apply(&self, target: &mut HostsTarget, workspace: &AnsibleWorkspace) -> Result<bool, CommandError> {
+        let mut changed = self.set_up(workspace, self.change.queryable.hosts()).await?.changed();
 
         let progress = self.session.ui.progress();
         let desired_ring = self.change.desired_ring().with_accepted_risk(self.session);
@@ -256,9 +259,10 @@ impl HostsUpRun<'_> {
         // Update the context first, so that no client is sent to a leaving node.
         save_context::save(self.session, target.name().as_str(), target.context())?;
         if self.change.has_leaving_hosts() {
-            self.change.retire(self.session, self.ssh, &workspace, &resizer).await?;
+            self.change.retire(self.session, self.ssh, workspace, &resizer).await?;
             // Run the playbook again, so that the remaining hosts' firewalls no longer admit the removed ones.
-            let workspace = self.workspace(target, &target.desired, RESUME_HINT)?;
+            let inventory = inventory::from_hosts(&target.dir, &target.desired, &target.state);
+            let workspace = self.workspace(target, &inventory, RESUME_HINT)?;
             changed |= self.set_up(&workspace, target.desired.hosts()).await?.changed();
         }
 
@@ -271,11 +275,14 @@ impl HostsUpRun<'_> {
 
     /// Sets up and starts the nodes of the reachable hosts. `up` must still fail while hosts are absent, so `Ok` holds
     /// the error that reports them. `Err` means that the reachable nodes could not be started either.
-    async fn start_reachable_nodes(&self, target: &HostsTarget) -> Result<CommandError, CommandError> {
+    async fn start_reachable_nodes(
+        &self,
+        target: &HostsTarget,
+        workspace: &AnsibleWorkspace,
+    ) -> Result<CommandError, CommandError> {
         let HostChange { absent, queryable, .. } = self.change;
         let reached = absent.exclude_from(queryable.hosts());
-        let workspace = self.workspace(target, &target.hosts, UNCHANGED_HINT)?;
-        self.set_up(&workspace, &reached).await?;
+        self.set_up(workspace, &reached).await?;
         access::require_apis(self.session, self.ssh, queryable, &reached, &self.inspections).await?;
 
         let service = if self.probe_ring_members(target, &reached).await? {
@@ -325,14 +332,28 @@ impl HostsUpRun<'_> {
         serves
     }
 
+    /// Prepares the first run of the playbook. Hosts other than the `started` ones keep their `earlier` settings, because the
+    /// roll that follows must find those in their files for a rollback.
+    fn first_workspace(
+        &self,
+        target: &HostsTarget,
+        started: &[NodeName],
+        earlier: &SharedSettings,
+    ) -> Result<AnsibleWorkspace, CommandError> {
+        let mut inventory = inventory::from_hosts(&target.dir, &target.hosts, &target.state);
+        for host in target.hosts.hosts().iter().filter(|host| !started.contains(&host.node.name)) {
+            inventory.set_settings(&host.node.name, earlier);
+        }
+        self.workspace(target, &inventory, UNCHANGED_HINT)
+    }
+
     fn workspace(
         &self,
         target: &HostsTarget,
-        hosts: &Hosts,
+        inventory: &AnsibleInventory,
         resume_hint: &str,
     ) -> Result<AnsibleWorkspace, CommandError> {
-        let inventory = inventory::from_hosts(&target.dir, hosts, &target.state).file();
-        let workspace = AnsibleWorkspace::prepare(&target.dir, self.ansible.clone(), &inventory);
+        let workspace = AnsibleWorkspace::prepare(&target.dir, self.ansible.clone(), &inventory.file());
         workspace.map_err(|error| failure::from_ansible(error, resume_hint))
     }
 
@@ -372,6 +393,9 @@ impl HostsUpRun<'_> {
         if was_formed {
             self.await_membership(progress, &clients).await?;
             startup.reform_ring_if_lost(self.session, dir, &clients).await?;
+            // A roll refuses while partitions move, so this comes before the resize.
+            self.rollout.cure_unready().await?;
+            *state = HostsState::load(dir)?;
             resizer.converge().await?;
             // Moving data may have taken long, so the default timeout starts again for the remaining steps.
             self.deadline.renew(clock::monotonic_now());
@@ -424,8 +448,12 @@ fn print_report(
     began: Instant,
 ) -> Result<Exit, CommandError> {
     let context = target.context();
-    if !stale.is_empty() {
-        session.ui.note(format!("{} still run the old binary; to switch: kvctl rolling-restart", stale.join(", ")));
+    if let Some(digest) = target.state.program.as_deref().filter(|_| !stale.is_empty()) {
+        // A plain roll would keep the running binary.
+        let binary = quote_path(&cluster_state::stored_binary_path(&target.dir, digest));
+        let nodes: String = stale.iter().map(|node| format!(" --node {node}")).collect();
+        let command = format!("kvctl rolling-restart{nodes} --upgrade {binary}");
+        session.ui.note(format!("{} still run the old binary; to switch: {command}", stale.join(", ")));
     }
     if session.is_machine_readable() {
         let local_pid = None;

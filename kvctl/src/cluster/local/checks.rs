@@ -4,11 +4,13 @@
 
 use std::path::{Path, PathBuf};
 
-use infra::topology::Topology;
+use infra::processes::ObservedProcess;
+use infra::topology::{NodeName, Topology};
 
 use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::status::ClusterAssessment;
 use crate::cluster::health::{certificates, health_checks};
+use crate::cluster::unfinished::Unfinished;
 use crate::error::CommandError;
 use crate::provider::local::observe::{self, NodeClients};
 use crate::provider::local::process::{self, ProcessRecord};
@@ -30,7 +32,14 @@ pub(super) async fn assess(
     let clients = NodeClients::new(dir, topology)?;
     let assessment =
         ClusterAssessment::from_processes(dir.cluster().as_str(), topology, &observation.nodes, &clients).await;
-    Ok(assessment.with_certificates(dir, &CertificatePlan::of_topology(topology)))
+    let can_start = |node: &NodeName| {
+        matches!(
+            observation.nodes.get(node),
+            Some(ObservedProcess::Stopped | ObservedProcess::Died { .. } | ObservedProcess::ForeignPid { .. })
+        )
+    };
+    let assessment = assessment.with_certificates(dir, &CertificatePlan::of_topology(topology));
+    Ok(assessment.with_remedies(Unfinished::load(dir), can_start).with_lower_floor_advice())
 }
 
 /// Checks the health that the nodes report. There are no checks for a stopped cluster, or for one whose layout cannot

@@ -4,14 +4,19 @@
 //! `runner::drill`.
 
 use super::target::load_existing;
+use crate::cluster::lifecycle::node_settings::{SettingsProvider, warn_of_ignored_settings};
 use crate::cluster::request::ClusterRequest;
+use crate::cluster::unfinished::{Unfinished, admit_roll};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::provider::local::observe::observe_settings;
 use crate::provider::local::roll::LocalRollDriver;
 use crate::provider::local::{artifacts, launch};
+use crate::provider::nodes::lease_guard::LeaseGuard;
 use crate::rolling::change::RollChange;
+use crate::rolling::settings::ObservedSettings;
 use crate::runner::drill::{self, DrillOptions, DrillOutcome, DrillPlan};
-use crate::runner::rolling::{Roll, RollOptions, effective_change, journal_file};
+use crate::runner::rolling::{Roll, RollOptions, effective_change};
 use crate::session::Session;
 
 /// Restarts the nodes in turn, with the requested binary and settings or those of the unfinished restart it resumes.
@@ -21,11 +26,37 @@ pub(crate) async fn rolling_restart(
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
     let (dir, saved, topology) = load_existing(session, request)?;
-    let unfinished = journal_file::load(&dir)?;
-    let change = effective_change(&dir, options, unfinished.as_ref(), artifacts::store_change)?;
+    let unfinished = Unfinished::load(&dir);
+    let journal = admit_roll(&dir, options, &unfinished)?;
+    let change = effective_change(&dir, options, journal.as_ref(), artifacts::store_change)?;
+    if let Some((config, node)) = change.config.as_deref().zip(topology.nodes().first()) {
+        let flags = launch::node_arguments(&topology, node, &dir, launch::MachineResources::observe(), Some(config));
+        warn_of_ignored_settings(session, config, |name| launch::flag_value(&flags, &format!("--{name}")).is_some());
+    }
+
     let binary = launch::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
     let driver = LocalRollDriver::new(dir.clone(), saved, topology, change.clone(), binary)?;
-    Roll { session, options, dir: &dir, driver: &driver }.run(unfinished, change).await
+    let driver = driver.with_lease_guard(LeaseGuard::new(options.purpose.is_part_of_up()));
+    Roll { session, options, dir: &dir, driver: &driver, unfinished_roll: unfinished.roll_report() }
+        .run(journal, change)
+        .await
+}
+
+/// Rolls out `node_settings` to the processes that the cluster's directory records.
+pub(super) struct LocalSettings<'a> {
+    pub(super) session: &'a Session,
+    pub(super) request: &'a ClusterRequest,
+}
+
+impl SettingsProvider for LocalSettings<'_> {
+    async fn observe(&self) -> Result<ObservedSettings, CommandError> {
+        let (dir, saved, topology) = load_existing(self.session, self.request)?;
+        Ok(observe_settings(&dir, &saved, &topology))
+    }
+
+    async fn roll(&self, options: &RollOptions) -> Result<Exit, CommandError> {
+        rolling_restart(self.session, self.request, options).await
+    }
 }
 
 pub(crate) async fn drill(

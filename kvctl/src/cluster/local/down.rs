@@ -21,9 +21,6 @@ use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::ui::progress::ProgressDisplay;
 
-/// Timeout for a killed process to exit. One that takes longer is blocked on a faulty device.
-const KILL_GRACE: Duration = Duration::from_secs(5);
-
 /// The result of stopping a node.
 pub(super) enum StopOutcome {
     WasNotRunning,
@@ -123,7 +120,7 @@ pub(super) async fn stop(
             StopOutcome::Stopped
         }
         Err(launch::Error::Hangs { .. }) => {
-            launch::kill(name, record, KILL_GRACE).await.inspect_err(|_| task.failed("cannot be killed"))?;
+            launch::kill(name, record, launch::KILL_GRACE).await.inspect_err(|_| task.failed("cannot be killed"))?;
             task.done(&format!(
                 "killed because it did not exit within {} s; acknowledged writes are safe",
                 grace.as_secs()

@@ -32,7 +32,7 @@ pub(super) use up::run as up;
 /// Runs `cluster status` for a local cluster.
 pub(super) async fn status(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {
     let (dir, saved, topology) = load_existing(session, request)?;
-    let assessment = checks::assess(&dir, &saved, &topology).await?.with_unfinished_roll(&dir);
+    let assessment = checks::assess(&dir, &saved, &topology).await?;
     if session.is_machine_readable() {
         let no_hosts: &[()] = &[];
         assessment.print_json(session, saved.formed, no_hosts)?;

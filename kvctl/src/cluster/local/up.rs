@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use infra::processes::{ProcessAction, ProcessPlan, ProcessStep};
-use infra::topology::TopologyNode;
+use infra::topology::{NodeName, Topology, TopologyNode};
 use kvnode_api::credentials::CERTIFICATE;
 use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 
+use super::disruptions::LocalSettings;
 use super::target::{self, LocalTarget};
-use super::{data, disruptions, down, lost_data, plan, report};
+use super::{data, down, lost_data, plan, report};
 use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::node_settings::{self, SettingsRollout};
 use crate::cluster::lifecycle::startup::ClusterStartup;
@@ -25,13 +26,16 @@ use crate::cluster::lifecycle::{certificates, partitions, save_context};
 use crate::cluster::options::UpOptions;
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::ring::resize::RingResizer;
+use crate::cluster::unfinished::Unfinished;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::launch::{self, StartedNode};
-use crate::provider::local::observe::{NodeClients, configured_endpoint, observe_settings};
+use crate::provider::local::observe::{NodeClients, configured_endpoint};
 use crate::provider::local::process::{self, ProcessRecord, ProcessStatus};
 use crate::provider::local::{artifacts, ports};
 use crate::provider::nodes::credentials::{ExpectedCredentials, fetch_metrics};
+use crate::rolling::reason::format_nodes;
+use crate::runner::rolling::journal_file;
 use crate::session::Session;
 use crate::state::{ClusterLock, LocalClusterState, check_private, secrets};
 use crate::ui::progress::{ProgressDisplay, ProgressTask};
@@ -57,6 +61,10 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
 
     save_context::check_writable(session, target.dir.cluster().as_str())?;
     let lock = target.dir.prepare()?;
+    let provider = LocalSettings { session, request };
+    let rollout = &SettingsRollout::new(session, &target.dir, provider, request.node_settings(), up);
+    rollout.resume().await?;
+
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
     target = target::resolve(session, request)?;
     if let Some(lost) = lost_data::find(&target.dir, target.saved.as_ref(), &target.topology).await? {
@@ -76,7 +84,7 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
         refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, request, up)?;
 
         let deadline = UpDeadline::new(began, up.timeout, default_timeout(&process_plan));
-        let run = LocalUpRun { session, target: &target, progress: session.ui.progress(), deadline };
+        let run = LocalUpRun { session, target: &target, rollout, progress: session.ui.progress(), deadline };
         run.apply(&process_plan, &binary, up.kvnode.as_ref(), &lock).await?;
         // The leaving nodes are gone now, so the context and the report must not list them.
         target.topology = target.desired.clone();
@@ -85,22 +93,28 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
     }
     save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
 
-    // A roll takes the lock itself.
-    drop(lock);
-    let settings_changed = Box::pin(roll_out_settings(session, request, up)).await?;
+    // The plan's own restarts have no canary, so the settings come last.
+    let settings_changed = rollout.finish().await?;
+    warn_of_unused_binary(session, &target, up.kvnode.as_deref());
     report::print_up_report(session, &target, has_work || certificates_changed || settings_changed, began)
 }
 
-/// Rolls out the file's `node_settings`, and returns whether any node restarted. The plan's own restarts have no canary.
-async fn roll_out_settings(session: &Session, request: &ClusterRequest, up: &UpOptions) -> Result<bool, CommandError> {
-    let Some(declared) = request.node_settings() else { return Ok(false) };
-    let observe = async || {
-        let (dir, saved, topology) = target::load_existing(session, request)?;
-        Ok(observe_settings(&dir, &saved, &topology))
+/// Warns of nodes that do not run the binary of `--kvnode`, which only a start gives them.
+fn warn_of_unused_binary(session: &Session, target: &LocalTarget, given: Option<&Path>) {
+    let Some(given) = given.filter(|given| given.is_file()) else { return };
+    let runs_another = |node: &&TopologyNode| {
+        process::find_for_node(&target.dir, &node.name)
+            .is_some_and(|record| !artifacts::same_file(&record.program, given))
     };
-    let dir = &session.folder(&request.cluster_name()?);
-    let rollout = SettingsRollout { session, dir, declared, assumed: None, accept_outage: up.accept_outage };
-    rollout.run(observe, async |options| disruptions::rolling_restart(session, request, options).await).await
+    let others: Vec<NodeName> =
+        target.topology.nodes().iter().filter(runs_another).map(|node| node.name.clone()).collect();
+    if !others.is_empty() {
+        session.ui.warn(format!(
+            "warning: --kvnode restarts no node, so another binary runs on {}; to switch: kvctl rolling-restart --upgrade {}",
+            format_nodes(&others),
+            crate::advice::quote_path(given)
+        ));
+    }
 }
 
 fn check_api_certificate_and_key(target: &LocalTarget) -> Result<(), CommandError> {
@@ -204,6 +218,7 @@ fn refuse_taken_ports(
 struct LocalUpRun<'a> {
     session: &'a Session,
     target: &'a LocalTarget,
+    rollout: &'a SettingsRollout<'a, LocalSettings<'a>>,
     progress: ProgressDisplay,
     deadline: UpDeadline,
 }
@@ -227,6 +242,7 @@ impl LocalUpRun<'_> {
         // Only a binary that the user named with `--kvnode` is remembered for later runs.
         let binary_to_remember = kvnode_flag.is_some().then_some(binary);
         let mut saved = self.save_layout_and_secrets(binary_to_remember)?;
+        self.prepare_nodes(process_plan, &mut saved).await?;
 
         let mut clients = NodeClients::new(dir, topology)?;
         let settings = LaunchSettings { binary, saved: &saved };
@@ -238,6 +254,34 @@ impl LocalUpRun<'_> {
         self.resize_ring(&mut saved, &clients, &mut started).await
     }
 
+    /// Creates the files of the nodes that will start, and starts those that need other settings.
+    async fn prepare_nodes(
+        &self,
+        process_plan: &ProcessPlan,
+        saved: &mut LocalClusterState,
+    ) -> Result<(), CommandError> {
+        // Prepare all nodes before starting any, so that a bad directory does not leave half a cluster running.
+        for step in process_plan.steps.iter().filter(|step| starts_process(&step.action)) {
+            launch::prepare_node_files(self.node_of(step), &self.target.dir)?;
+        }
+
+        let starts = process_plan.steps.iter().filter(|step| step.action == ProcessAction::Start);
+        let stopped: Vec<NodeName> = starts.map(|step| step.node.clone()).collect();
+        if saved.formed && self.rollout.start_stopped(&stopped).await? {
+            self.continue_after_roll(saved)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the settings that a roll has recorded. The roll's time does not count against the default timeout.
+    fn continue_after_roll(&self, saved: &mut LocalClusterState) -> Result<(), CommandError> {
+        self.deadline.renew(clock::monotonic_now());
+        if let Some(current) = self.target.dir.load()? {
+            *saved = current;
+        }
+        Ok(())
+    }
+
     /// Applies all steps of the plan, and returns the processes that were started.
     async fn start_and_restart(
         &self,
@@ -246,10 +290,6 @@ impl LocalUpRun<'_> {
         clients: &mut NodeClients,
     ) -> Result<Vec<StartedNode>, CommandError> {
         let steps: Vec<_> = process_plan.steps.iter().map(|step| (&step.action, self.node_of(step))).collect();
-        // Prepare all nodes before starting any, so that a bad directory does not leave half a cluster running.
-        for (_, node) in steps.iter().filter(|(action, _)| starts_process(action)) {
-            launch::prepare_node_files(node, &self.target.dir)?;
-        }
 
         // The other nodes start first, because a serving node restarts only while all others serve.
         let (restarts, others): (Vec<_>, Vec<_>) =
@@ -272,6 +312,7 @@ impl LocalUpRun<'_> {
             saved.set_program(binary.to_owned());
         }
 
+        self.add_new_nodes_to_roll()?;
         // Save first, so that a non-empty cluster directory always has a cluster.json.
         dir.save(&saved)?;
         if let Some(declared) = self.target.declared.as_ref().filter(|_| !saved.formed) {
@@ -287,12 +328,23 @@ impl LocalUpRun<'_> {
         Ok(saved)
     }
 
+    /// Call this before the layout is saved, which makes the new nodes look like existing ones.
+    fn add_new_nodes_to_roll(&self) -> Result<(), CommandError> {
+        let LocalTarget { dir, topology, saved, .. } = self.target;
+        let Some(Ok(roll)) = Unfinished::load(dir).roll else { return Ok(()) };
+        let Some(Ok(before)) = saved.as_ref().map(|saved| Topology::parse(saved.draft.clone())) else { return Ok(()) };
+
+        let names = topology.nodes().iter().map(|node| node.name.clone());
+        let (existing, added): (Vec<_>, Vec<_>) = names.partition(|name| before.node(name).is_some());
+        journal_file::extend(dir, roll.journal, &existing, &added)
+    }
+
     /// Changes a formed ring to the desired nodes and removes the others. All nodes must already respond.
     async fn resize_ring(
         &self,
         saved: &mut LocalClusterState,
         clients: &NodeClients,
-        started: &mut [StartedNode],
+        started: &mut Vec<StartedNode>,
     ) -> Result<(), CommandError> {
         let LocalTarget { dir, desired, .. } = self.target;
         let task = self.progress.task("members");
@@ -301,6 +353,13 @@ impl LocalUpRun<'_> {
 
         let staying = NodeClients::new(dir, desired)?;
         self.startup(&staying).reform_ring_if_lost(self.session, dir, clients).await?;
+
+        // A roll refuses while partitions move, so this comes before the resize.
+        if self.rollout.cure_unready().await? {
+            // The roll may have ended processes that this run has started.
+            started.clear();
+        }
+        self.continue_after_roll(saved)?;
 
         let leaving = self.target.leaving();
         let desired_ring = self.target.desired_ring(&leaving).with_accepted_risk(self.session);
@@ -377,7 +436,8 @@ impl LocalUpRun<'_> {
         let task = self.task(node);
         let begun = clock::monotonic_now();
         let mut started = Vec::new();
-        let mut needs_start = starts_process(action);
+        // A node whose settings have changed runs already.
+        let mut needs_start = starts_process(action) && process::find_for_node(dir, &node.name).is_none();
         if let Some(record) = &resumed_process {
             // The process may exit instead of responding, as one with a corrupt store does.
             let responding = Box::pin(self.await_response(node, clients, &mut started, &task, begun));

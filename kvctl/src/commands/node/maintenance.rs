@@ -21,7 +21,7 @@ pub struct NodeStopArgs {
     node: NodeName,
     /// Show the replicas that stay available, without stopping the node (exit 0: safe, 13: would be refused)
     #[arg(long)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
 }
 
 /// The flags of `kvctl node start`.
@@ -41,7 +41,9 @@ pub(super) async fn stop(session: &Session, target: &Target, args: &NodeStopArgs
 }
 
 pub(super) async fn start(session: &Session, target: &Target, args: &NodeStartArgs) -> Result<Exit, CommandError> {
-    let options =
-        RollOptions { timeout: args.timeout, ..RollOptions::new(RollPurpose::NodeStart, vec![args.node.clone()]) };
+    let options = RollOptions {
+        timeout: Some(args.timeout),
+        ..RollOptions::new(RollPurpose::NodeStart, vec![args.node.clone()])
+    };
     Box::pin(dispatch::rolling_restart(session, target, &options)).await
 }

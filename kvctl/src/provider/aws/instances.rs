@@ -3,7 +3,7 @@
 //! Instances are discovered through AWS, and `agents` and `remote_command` run the scripts. Calls are retried while the
 //! SSM agent of a newly started instance has not registered yet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use infra::apply::ApplyClock;
@@ -11,12 +11,12 @@ use infra::network::Network;
 use infra::observed::{ObservedCluster, ObservedResource, ResourceStatus};
 use infra::provider::aws::{Aws, ScriptError, SessionOptions, SsmSession, is_not_connected};
 use infra::provider::{CloudFailure, FailureClass};
-use infra::resource::{DesiredResource, Kind};
+use infra::resource::{DesiredResource, Kind, Spec};
 use infra::topology::NodeName;
 
 use super::agents::{AgentError, AgentReport, SsmAgents};
 use super::clock::RunClock;
-use super::remote_command::{AgentRequest, ChangedCredentials};
+use super::remote_command::{AgentRequest, AgentResponse, ChangedCredentials};
 use crate::provider::nodes::credentials::NodeMetrics;
 
 /// Each node's instance id; `None` if it has no instance.
@@ -30,6 +30,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(4);
 pub struct InstanceList<'a> {
     pub(super) cloud: &'a Aws,
     pub(super) ids: InstanceIds,
+    /// The nodes whose instances run.
+    pub(crate) running: BTreeSet<NodeName>,
     pub(super) time_scale: f64,
     /// The cluster's Parameter Store path, without a trailing slash.
     parameters: String,
@@ -90,7 +92,20 @@ impl<'a> InstanceList<'a> {
     #[must_use]
     pub fn of(cloud: &'a Aws, network: &Network, observed: &ObservedCluster, time_scale: f64) -> Self {
         let parameters = network.parameter("").trim_end_matches('/').to_owned();
-        Self { cloud, ids: instance_ids(observed, network), time_scale, parameters, agent_timeout: AGENT_TIMEOUT }
+        let runs = |node: &NodeName| {
+            observed
+                .of_node(Kind::Instance, node)
+                .any(|found| matches!(&found.spec, Spec::Instance(spec) if spec.running))
+        };
+        let running = network.nodes().iter().map(|node| node.name.clone()).filter(runs).collect();
+        Self {
+            cloud,
+            ids: instance_ids(observed, network),
+            running,
+            time_scale,
+            parameters,
+            agent_timeout: AGENT_TIMEOUT,
+        }
     }
 
     /// Disables waiting for unresponsive agents.
@@ -134,6 +149,15 @@ impl<'a> InstanceList<'a> {
         let nodes: Vec<NodeName> = self.ids.keys().cloned().collect();
         let reload = async |nodes: &[NodeName]| self.agents().reload_credentials(nodes, &changed).await;
         reload_outcomes(self.with_agent_retries(&nodes, reload).await)
+    }
+
+    /// Returns those of `nodes` whose kvnode is stopped, and not about to be started by systemd.
+    pub(crate) async fn find_stopped(&self, nodes: &[NodeName]) -> Vec<NodeName> {
+        // This route needs no token, so nothing is left on the instances.
+        let request = [AgentRequest::get("/livez")];
+        let reports = self.agents().send_requests(nodes, &request, "kvctl: whether a node runs").await;
+        let is_stopped = |report: &AgentReport| report.responses.iter().any(AgentResponse::is_service_down);
+        reports.into_iter().filter(|(_, report)| report.as_ref().is_ok_and(is_stopped)).map(|(node, _)| node).collect()
     }
 
     /// Fetches every node's metrics, which show the credentials that it has loaded.

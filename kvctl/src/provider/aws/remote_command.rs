@@ -241,6 +241,11 @@ impl AgentResponse {
     pub(super) fn is_node_stopped(&self) -> bool {
         self.status == 0 && !self.text().ends_with("kvnode.service is active")
     }
+
+    /// Like [`Self::is_node_stopped`], but not for a service that is starting or stopping.
+    pub(super) fn is_service_down(&self) -> bool {
+        self.status == 0 && ["is inactive", "is failed"].iter().any(|state| self.text().ends_with(state))
+    }
 }
 
 /// Parses the responses, in request order, and chrony's clock offset.

@@ -123,6 +123,16 @@ impl HostFacts {
         self.running_program.is_some() && self.running_program != self.next_program
     }
 
+    /// Whether kvnode is installed and has its disk, but does not run.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.service.as_ref().is_some_and(|service| !service.runs()) && self.unmounted_volume.is_none()
+    }
+
+    /// Whether a start is all that a stopped node needs. After `down`, its service must also be enabled again.
+    pub(crate) fn only_needs_start(&self) -> bool {
+        self.is_stopped() && self.service.as_ref().is_some_and(|service| service.enabled)
+    }
+
     /// Parses the script's output. `sent` and `received` are the local times before and after the call, in
     /// microseconds.
     #[must_use]

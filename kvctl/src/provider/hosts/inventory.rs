@@ -13,11 +13,13 @@ use serde_json::{Map, Value, json};
 
 use super::cluster_state::{HostsState, stored_binary_path};
 use super::read_token::read_token_file;
+use super::settings::{SharedSettings, with_engine};
 use super::ssh::{common_options, shell_quote};
 use crate::state::{ClusterDir, secrets};
 
 /// The Ansible group that contains all nodes.
 const NODES_GROUP: &str = "kvnode";
+const SETTINGS_VARIABLE: &str = "kvstore_settings";
 /// Maximum number of seed nodes. The daemon accepts 32, and learns the rest through gossip.
 const MAX_SEEDS: usize = 32;
 
@@ -35,6 +37,13 @@ impl AnsibleInventory {
             self.groups.entry(group).or_default().push(node.to_owned());
         }
         self.hosts.insert(node.to_owned(), variables);
+    }
+
+    /// Gives one host other shared settings than the cluster's.
+    pub(crate) fn set_settings(&mut self, node: &NodeName, settings: &SharedSettings) {
+        if let Some(variables) = self.hosts.get_mut(node.as_str()) {
+            variables.insert(SETTINGS_VARIABLE.to_owned(), json!(settings));
+        }
     }
 
     /// Variables of one host; none if there is no such host.
@@ -165,7 +174,7 @@ fn cluster_variables(dir: &ClusterDir, hosts: &Hosts, state: &HostsState) -> Map
         "kvstore_client_cidrs": spec.client_cidrs,
         "kvstore_monitoring_cidrs": spec.monitoring_cidrs,
         "kvstore_read_token_file": path_string(read_token_file(dir)),
-        "kvstore_settings": super::settings::with_engine(&state.settings, spec.engine),
+        SETTINGS_VARIABLE: with_engine(&state.settings, spec.engine),
     }));
     if let Some(api) = &spec.api_certificate {
         variables.insert("kvstore_api_certificate_file".to_owned(), json!(api.cert_file));

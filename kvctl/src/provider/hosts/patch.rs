@@ -9,8 +9,7 @@ use kvnode_runtime::clock;
 
 use super::service::{QUERY_TIMEOUT, RESTART_TIMEOUT};
 use super::ssh::{Error, RemoteCommand, Ssh};
-use crate::rolling::change::HostPatch;
-use crate::rolling::driver::ActionError;
+use crate::rolling::change::{HostPatch, PatchState};
 
 const SCRIPT: &str = include_str!("patch.sh");
 /// Differs between machines, and between the boots of one machine.
@@ -20,7 +19,7 @@ const POLL: Duration = Duration::from_secs(2);
 /// The longest wait for a rebooting host after each attempt to start its patch.
 const REBOOT_WAIT: Duration = Duration::from_secs(120);
 
-/// Starts the patch of the roll `operation`, unless the host has done so already.
+/// Starts the patch of the roll `operation`, or the reboot that remains of it, unless the host has done so already.
 pub(super) async fn begin(ssh: &Ssh, host: &Host, operation: &str, patch: &HostPatch) -> Result<(), Error> {
     let reboot = if patch.reboot { "yes" } else { "" };
     let arguments = ["begin", operation, reboot, patch.exec.as_deref().unwrap_or_default()];
@@ -43,8 +42,8 @@ pub(super) async fn wait_for_ssh(ssh: &Ssh, host: &Host, timeout: Duration) {
     }
 }
 
-/// Waits until the host reports the result of its patch. The error of a failed command has its last output.
-pub(super) async fn confirm(ssh: &Ssh, host: &Host, operation: &str, timeout: Duration) -> Result<(), ActionError> {
+/// Waits until the host reports the result of its patch. The reason for a failure has the command's last output.
+pub(super) async fn await_result(ssh: &Ssh, host: &Host, operation: &str, timeout: Duration) -> PatchState {
     let name = &host.node.name;
     let arguments = ["result", operation];
     let command = RemoteCommand {
@@ -58,17 +57,16 @@ pub(super) async fn confirm(ssh: &Ssh, host: &Host, operation: &str, timeout: Du
     let deadline = clock::monotonic_now() + timeout;
     loop {
         let awaited = match ssh.run(host, &command).await {
-            Ok(output) if output.trim() == "done" => return Ok(()),
+            Ok(output) if output.trim() == "done" => return PatchState::Done,
+            Ok(output) if output.trim() == "deferred" => return PatchState::AwaitsReboot,
             Ok(output) => match output.strip_prefix("failed\n") {
-                Some(why) => {
-                    return Err(ActionError { reason: format!("the patch of {name} failed: {}", printable(why)) });
-                }
-                None => "it is still running".to_owned(),
+                Some(why) => return PatchState::Failed(format!("the patch of {name} failed: {}", printable(why))),
+                None => format!("the patch of {name} is still running"),
             },
-            Err(error) => error.to_string(),
+            Err(error) => format!("the result of the patch of {name} is not known: {error}"),
         };
         if clock::monotonic_now() >= deadline {
-            return Err(ActionError { reason: format!("the result of the patch of {name} is not known: {awaited}") });
+            return PatchState::Unfinished(awaited);
         }
         clock::sleep(POLL).await;
     }

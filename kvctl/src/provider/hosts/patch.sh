@@ -2,8 +2,11 @@
 # Patches a node's host: stops kvnode, runs the operator's command, and reboots or starts kvnode again. A systemd unit
 # does the work and records it on disk, so a lost connection neither ends nor repeats it. POSIX shell, run as root.
 #
-#   begin ROLL REBOOT COMMAND   starts the work, once for each roll; REBOOT is empty or "yes"
-#   result ROLL                 prints "running", "done", or "failed" and the reason; forgets a failure
+# The host reboots by itself only while kvnode is down. A node that was started meanwhile counts as healthy, so another one
+# may have been stopped. The reboot is then deferred until the roll has checked that, and begins again.
+#
+#   begin ROLL REBOOT COMMAND   starts the work, once for each roll, or its deferred reboot; REBOOT is empty or "yes"
+#   result ROLL                 prints "running", "deferred", "done", or "failed" and the reason; forgets a failure
 action=$1 roll=$2
 export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 record=/etc/kvstore/patch
@@ -22,7 +25,7 @@ state() {
     elif [ "$(cat "$record/status" 2>/dev/null)" != 0 ]; then
         echo failed
     elif [ "$(cat "$record/reboot" 2>/dev/null)" = "$(boot_id)" ]; then
-        echo running
+        if [ -e "$record/deferred" ]; then echo deferred; else echo running; fi
     else
         echo "done"
     fi
@@ -39,8 +42,14 @@ status=$?
 trap '' TERM
 save_status "$status"
 if [ "$status" = 0 ] && [ -e "$record/reboot" ]; then
-    systemctl reboot && exit
-    save_status "$?"
+    case $(systemctl is-active kvnode.service) in
+    inactive | failed)
+        rm -f "$record/deferred"
+        systemctl reboot && exit
+        save_status "$?"
+        ;;
+    *) : >"$record/deferred" ;;
+    esac
 fi
 systemctl start kvnode.service
 RUN
@@ -51,7 +60,10 @@ RUN
 start_unit() {
     rm -rf "$record" && mkdir "$record" && write_runner && printf '%s\n' "$2" >"$record/command" || return
     if [ -n "$1" ]; then boot_id >"$record/reboot" || return; fi
-    echo "$roll" >"$record/roll" && sync "$record"/* "$record" "${record%/*}" || return
+    echo "$roll" >"$record/roll" && sync "$record"/* "$record" "${record%/*}" && run_unit
+}
+
+run_unit() {
     systemd-run --quiet --collect --unit="$unit" --property=User=root --property=RefuseManualStop=yes \
         --property=SyslogIdentifier="kvstore-$roll" sh "$record/run"
 }
@@ -59,6 +71,7 @@ start_unit() {
 begin() {
     case $(state) in
     absent) start_unit "$@" || { rm -rf "$record" && exit 1; } ;;
+    deferred) echo : >"$record/command" && run_unit ;;
     running)
         [ "$(cat "$record/roll")" = "$roll" ] && return
         echo "the command of an earlier rolling restart is still running; see: journalctl --unit $unit" >&2

@@ -24,10 +24,11 @@ use crate::provider::local::rollback::CertificateAndKey;
 use crate::provider::node_settings::MAX_CONFIG_BYTES;
 use crate::provider::nodes::ClusterNodes;
 use crate::provider::nodes::lease_guard::LeaseGuard;
-use crate::rolling::change::{ChangeSide, HostPatch, RollChange};
+use crate::rolling::change::{ChangeSide, HostPatch, PatchState, RollChange};
 use crate::rolling::driver::{
     ActionError, ChangeCheck, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver,
 };
+use crate::rolling::limits::RollLimits;
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::settings::ObservedSettings;
 use crate::state::certificate_plan::CertificatePlan;
@@ -66,8 +67,8 @@ pub struct HostsRollDriver {
     certificates: bool,
     /// The patch that replaces a plain restart.
     patch: Option<HostPatch>,
-    /// How long a host may take to report the result of its patch.
-    patch_timeout: Duration,
+    /// The roll's time limit for each step, which also caps the driver's own waits.
+    step_timeout: Duration,
     state: Mutex<HostsState>,
     lease_guard: LeaseGuard,
     /// Nodes with a fault injected by a drill.
@@ -92,7 +93,7 @@ impl HostsRollDriver {
             settings,
             certificates: change.certificates,
             patch: None,
-            patch_timeout: Duration::ZERO,
+            step_timeout: RollLimits::default().back,
             state: Mutex::new(state),
             lease_guard: LeaseGuard::default(),
             broken: Mutex::default(),
@@ -100,9 +101,18 @@ impl HostsRollDriver {
     }
 
     /// Makes each restart patch the node's host.
-    pub(crate) fn with_patch(mut self, patch: Option<HostPatch>, timeout: Duration) -> Self {
+    pub(crate) fn with_patch(mut self, patch: Option<HostPatch>) -> Self {
         self.patch = patch;
-        self.patch_timeout = timeout;
+        self
+    }
+
+    pub(crate) fn with_step_timeout(mut self, step_timeout: Duration) -> Self {
+        self.step_timeout = step_timeout;
+        self
+    }
+
+    pub(crate) fn with_lease_guard(mut self, lease_guard: LeaseGuard) -> Self {
+        self.lease_guard = lease_guard;
         self
     }
 
@@ -147,7 +157,7 @@ impl HostsRollDriver {
         // A resumed roll may find the host in the reboot that it has caused. The attempt fails even if the host
         // returns, so that the roll repeats its safety checks before the next one.
         if matches!(error, ssh::Error::Unreachable { .. }) && !self.nodes.answers(name).await {
-            patch::wait_for_ssh(&self.ssh, host, self.patch_timeout).await;
+            patch::wait_for_ssh(&self.ssh, host, self.step_timeout).await;
         }
         Err(ActionError::because(&format!("{name} was not patched"), &error))
     }
@@ -197,7 +207,7 @@ impl HostsRollDriver {
 
     /// A timeout is no error here: the roll checks the node next, and applies the operator's own timeout.
     async fn wait_for_response(&self, name: &NodeName) {
-        let deadline = clock::monotonic_now() + START_TIMEOUT;
+        let deadline = clock::monotonic_now() + START_TIMEOUT.min(self.step_timeout);
         while clock::monotonic_now() < deadline && !self.nodes.answers(name).await {
             clock::sleep(POLL).await;
         }
@@ -299,9 +309,18 @@ impl RollDriver for HostsRollDriver {
                 stopped.map_err(|error| ActionError { reason: error.to_string() })
             }
             RollAction::Start { node } => self.start(self.find(node)?).await,
-            RollAction::ConfirmPatch { node } => {
-                patch::confirm(&self.ssh, self.find(node)?, &self.lease_guard.operation(), self.patch_timeout).await
-            }
+            RollAction::ConfirmPatch { node } => match self.patch_state(&self.find(node)?.node.name).await {
+                PatchState::Done => Ok(()),
+                PatchState::AwaitsReboot => Err(ActionError { reason: format!("{node} has not rebooted") }),
+                PatchState::Unfinished(reason) | PatchState::Failed(reason) => Err(ActionError { reason }),
+            },
+        }
+    }
+
+    async fn patch_state(&self, node: &NodeName) -> PatchState {
+        match self.find(node.as_str()) {
+            Ok(host) => patch::await_result(&self.ssh, host, &self.lease_guard.operation(), self.step_timeout).await,
+            Err(error) => PatchState::Failed(error.reason),
         }
     }
 

@@ -94,7 +94,8 @@ async fn read_settings(ssh: &Ssh, host: &Host) -> Result<LoadedSettings, String>
     let command = RemoteCommand {
         what: "report its settings",
         script: &script,
-        arguments: &[],
+        // A roll of settings keeps the running binary, so another installed one would stay pending for ever.
+        arguments: &["files"],
         input: None,
         limit: QUERY_TIMEOUT,
     };

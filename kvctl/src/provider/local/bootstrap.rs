@@ -19,11 +19,19 @@ use super::launch::{self, StartedNode};
 use super::observe::{NodeClients, probe_health};
 use crate::provider::nodes::probe;
 use crate::provider::nodes::report::{is_disk_full, state_name};
+use crate::rolling::reason::format_nodes;
 
 const POLL: Duration = Duration::from_millis(25);
 
 /// How often a wait for readiness checks for conditions that need an operator.
 const BLOCKER_POLL: Duration = Duration::from_secs(1);
+
+/// The remedy once full disks have stopped the writes. A roll then refuses to restart any of their nodes.
+pub(crate) const LOWER_FLOOR_ADVICE: &str = "or lower disk-floor in node_settings, and restart all nodes: kvctl cluster down; then kvctl cluster up -f cluster.yaml";
+
+fn describe_disks(nodes: &[NodeName]) -> String {
+    if let [node] = nodes { format!("disk of {node} is") } else { format!("disks of {} are", format_nodes(nodes)) }
+}
 
 /// The cluster did not start serving. Started nodes keep running, and a retry resumes.
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +48,10 @@ pub enum Error {
     /// A node cannot become ready until an operator frees disk space.
     #[error("the disk of {node} is full, so it refuses writes")]
     DiskFull { node: NodeName },
+    /// Like `DiskFull`, for so many nodes that none of them may restart.
+    #[doc(hidden)]
+    #[error("the {} full, so writes are refused", describe_disks(nodes))]
+    DisksFull { nodes: Vec<NodeName> },
     /// A node cannot become ready until an operator acts.
     #[error("{}: {}", condition.summary, condition.cause)]
     Blocked {
@@ -152,11 +164,21 @@ fn check_sees(viewer: &NodeName, view: &[NodeDocument], name: &NodeName) -> Resu
 /// Describes the first node that is not ready, if any. Fails if its disk is full, because waiting will not help.
 async fn first_unready_node(clients: &NodeClients) -> Result<Option<String>, Error> {
     let probes = clients.all().map(|(name, client)| async move { (name, probe_health(client).await) });
-    for (name, health) in join_all(probes).await {
+    let healths = join_all(probes).await;
+    let is_full = |health: &ProcessHealth| matches!(health, ProcessHealth::NotReady { why } if is_disk_full(why));
+    let full: Vec<NodeName> =
+        healths.iter().filter(|(_, health)| is_full(health)).map(|(name, _)| (*name).clone()).collect();
+
+    for (name, health) in healths {
         match health {
             ProcessHealth::Ready => {}
-            ProcessHealth::NotReady { why } if is_disk_full(&why) => {
-                return Err(Error::DiskFull { node: name.clone() });
+            _ if is_full(&health) => {
+                let stops_writes = fetch_health(clients).await.is_some_and(|health| health.availability.unwritable > 0);
+                return Err(if stops_writes {
+                    Error::DisksFull { nodes: full }
+                } else {
+                    Error::DiskFull { node: name.clone() }
+                });
             }
             ProcessHealth::Silent => return Ok(Some(format!("{name} does not answer"))),
             ProcessHealth::NotReady { why } | ProcessHealth::Failing { why } => {

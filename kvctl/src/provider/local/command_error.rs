@@ -18,6 +18,9 @@ impl From<launch::Error> for CommandError {
             launch::Error::Hangs { .. } => {
                 (Exit::TimedOut, "the node may be blocked on an unresponsive disk; check the disk, then try again")
             }
+            launch::Error::PortsTaken { .. } => {
+                (Exit::Partial, "the node is stopped; once its ports are free: kvctl cluster up")
+            }
             launch::Error::Signal { .. } => (Exit::Error, "check whether the process belongs to another user"),
         };
         Self::new(exit, error.to_string()).because_of_source(&error).hint(hint)
@@ -29,7 +32,11 @@ impl From<bootstrap::Error> for CommandError {
         match error {
             bootstrap::Error::Launch(error) => error.into(),
             bootstrap::Error::DiskFull { .. } => Self::new(Exit::Partial, error.to_string())
-                .hint("the nodes keep running; free or add disk space, then repeat: kvctl cluster up"),
+                .hint("the nodes keep running; free or add disk space, then repeat: kvctl cluster up")
+                .hint("or lower disk-floor in node_settings: kvctl cluster up -f cluster.yaml"),
+            bootstrap::Error::DisksFull { .. } => Self::new(Exit::Partial, error.to_string())
+                .hint("the nodes keep running; free or add disk space, then repeat: kvctl cluster up")
+                .hint(bootstrap::LOWER_FLOOR_ADVICE),
             bootstrap::Error::FilesLost { ref nodes } => {
                 let repair = match nodes.as_slice() {
                     [node] => {

@@ -14,7 +14,7 @@ use nix::sys::signal::Signal;
 use super::launch::{self, StartedNode};
 use super::process::{self, ProcessRecord};
 use super::resume_guard::ResumeGuard;
-use super::roll::{KILL_GRACE, LocalRollDriver};
+use super::roll::LocalRollDriver;
 use crate::drill::fault::{DrillFault, FaultInjector};
 use crate::rolling::driver::ActionError;
 
@@ -39,7 +39,7 @@ impl LocalRollDriver {
     async fn kill_nodes(&self, nodes: &[NodeName]) -> Result<(), ActionError> {
         let killed = self.signal(Signal::SIGKILL, nodes)?;
         // `launch::kill` is used to wait for each exit. The second SIGKILL that it sends is harmless.
-        let exits = killed.iter().map(|(node, record)| launch::kill(node.as_str(), record, KILL_GRACE));
+        let exits = killed.iter().map(|(node, record)| launch::kill(node.as_str(), record, launch::KILL_GRACE));
         for exit in join_all(exits).await {
             exit.map_err(|error| ActionError::because("a node is still running after SIGKILL", &error))?;
         }

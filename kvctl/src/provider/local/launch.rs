@@ -11,14 +11,20 @@ use infra::topology::{Topology, TopologyNode};
 use kvnode_runtime::{clock, memory};
 use nix::sys::signal::Signal;
 
+use super::ports;
 use super::process::{self, ProcessRecord, ProcessStatus};
 use crate::provider::node_settings;
+use crate::rolling::settings::NodeSettings;
 use crate::state::{self, ClusterDir, secrets};
 
 /// The file name of the daemon's binary.
 pub const KVNODE_BINARY: &str = "kvnode";
 /// Poll interval while waiting for a process to exit.
 const POLL: Duration = Duration::from_millis(20);
+/// How long a killed process may take to exit. One that takes longer is blocked on a faulty device.
+pub(crate) const KILL_GRACE: Duration = Duration::from_secs(5);
+/// How long an exited process may still hold its ports. On a busy machine its threads exit one by one.
+const PORTS_GRACE: Duration = Duration::from_secs(10);
 /// Maximum number of `--join` seeds that the daemon accepts. It learns the other nodes through gossip.
 const MAX_SEEDS: usize = 32;
 /// How much of the log is shown when a daemon exits at startup.
@@ -54,6 +60,10 @@ pub enum Error {
     /// The system refused a signal.
     #[error("cannot signal {node} (pid {pid})")]
     Signal { node: String, pid: u32, source: nix::Error },
+    /// The node has stopped for a restart, but its ports are still in use.
+    #[doc(hidden)]
+    #[error("{}", conflicts.join("\n"))]
+    PortsTaken { conflicts: Vec<String> },
 }
 
 /// Describes the searched paths: the first, which is the most likely one, and `PATH` for the rest.
@@ -101,7 +111,7 @@ pub fn worker_threads(cores: usize, nodes: usize) -> usize {
 }
 
 /// Returns a node's command line. Its flags take precedence over the configuration file, so the node's shares of the
-/// machine are left out if `node_settings` replace them.
+/// machine are left out if that file sets them.
 #[must_use]
 pub fn node_arguments(
     topology: &Topology,
@@ -139,14 +149,11 @@ pub fn node_arguments(
     pairs.extend(select_seeds(topology, node).into_iter().map(|other| ("--join", other.peer.to_string())));
     pairs.extend(config.map(|config| ("--config", text(config.to_owned()))));
 
-    let declared = config.and_then(node_settings::read_declared);
-    // A file from `--config` gets no `--cache-size`, because it may set its own.
-    if config.is_none() || declared.is_some() {
+    // A file that this release cannot parse may suit a newer kvnode, and may set its own cache size.
+    if let Ok(configured) = config.map_or(Ok(NodeSettings::new()), node_settings::read) {
         let cache_mib = memory::cache_share(machine.memory, topology.nodes().len()) / (1024 * 1024);
         pairs.push(("--cache-size", format!("{cache_mib}MiB")));
-    }
-    if let Some(declared) = declared {
-        pairs.retain(|(flag, _)| !declared.contains_key(flag.trim_start_matches('-')));
+        pairs.retain(|(flag, _)| !configured.contains_key(flag.trim_start_matches('-')));
     }
 
     pairs.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect()
@@ -299,6 +306,43 @@ pub async fn stop(node: &str, record: &ProcessRecord, grace: Duration, waiting: 
         return Ok(());
     }
     Err(Error::Hangs { node: node.to_owned(), pid: record.pid, grace })
+}
+
+/// Like [`stop`], but kills a process that outlives the grace period. That is safe: acknowledged writes are on disk.
+pub(crate) async fn stop_or_kill(
+    node: &str,
+    record: &ProcessRecord,
+    grace: Duration,
+    waiting: impl Fn(&str),
+) -> Result<(), Error> {
+    match stop(node, record, grace, waiting).await {
+        Err(Error::Hangs { .. }) => kill(node, record, KILL_GRACE).await,
+        stopped => stopped,
+    }
+}
+
+/// Stops a node if it runs, and waits until a new process can bind its ports.
+pub(crate) async fn stop_for_restart(
+    node: &TopologyNode,
+    dir: &ClusterDir,
+    grace: Duration,
+    waiting: impl Fn(&str),
+) -> Result<(), Error> {
+    if let Some(record) = process::find_for_node(dir, &node.name) {
+        stop_or_kill(node.name.as_str(), &record, grace, waiting).await?;
+    }
+
+    let deadline = clock::monotonic_now() + PORTS_GRACE;
+    loop {
+        let taken = ports::find_conflicts(ports::node_addresses(node));
+        if taken.is_empty() {
+            return Ok(());
+        }
+        if clock::monotonic_now() >= deadline {
+            return Err(Error::PortsTaken { conflicts: taken.iter().map(ToString::to_string).collect() });
+        }
+        clock::sleep(POLL).await;
+    }
 }
 
 /// Sends SIGKILL and waits for the process to exit.

@@ -33,8 +33,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Grace period after SIGTERM: several times the daemon's own shutdown timeouts. It is then killed, as systemd would
 /// do. Acknowledged writes are already durable, and a hung node serves no clients.
 const STOP_GRACE: Duration = Duration::from_secs(60);
-/// How long a killed process may take to exit.
-pub(super) const KILL_GRACE: Duration = Duration::from_secs(5);
 /// How long to wait for a started daemon's first response, which takes seconds unless it has much to recover. After
 /// that, the roll's gates take over.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -91,6 +89,11 @@ impl LocalRollDriver {
         })
     }
 
+    pub(crate) fn with_lease_guard(mut self, lease_guard: LeaseGuard) -> Self {
+        self.lease_guard = lease_guard;
+        self
+    }
+
     pub(super) fn dir(&self) -> &ClusterDir {
         &self.dir
     }
@@ -115,9 +118,8 @@ impl LocalRollDriver {
         self.save_start_config(name, &launch.start_config)
             .map_err(|error| ActionError::because("cannot save cluster.json", &error))?;
 
-        if let Some(record) = process::find_for_node(&self.dir, name) {
-            stop(name, &record).await?;
-        }
+        let stopped = launch::stop_for_restart(node, &self.dir, STOP_GRACE, |_| {}).await;
+        stopped.map_err(|error| ActionError::because(&format!("{name} cannot be restarted"), &error))?;
         self.start(node, launch).await
     }
 
@@ -230,7 +232,8 @@ impl LocalRollDriver {
     /// Stops a node. Its process record is deleted, because a record without a process means a crash.
     async fn stop_node(&self, name: &NodeName) -> Result<(), ActionError> {
         if let Some(record) = process::find_for_node(&self.dir, name) {
-            stop(name, &record).await?;
+            let stopped = launch::stop_or_kill(name.as_str(), &record, STOP_GRACE, |_| {}).await;
+            stopped.map_err(|error| ActionError::because(&format!("{name} does not stop"), &error))?;
         }
         let removed = embedded::remove(&self.dir.process_file(name));
         removed.map_err(|error| ActionError::because(&format!("cannot record the stop of {name}"), &error))
@@ -294,6 +297,7 @@ impl LocalRollDriver {
     async fn start(&self, node: &TopologyNode, launch: LaunchCommand) -> Result<(), ActionError> {
         let name = node.name.to_string();
         let start_error = |error: launch::Error| ActionError::because(&format!("{name} does not start"), &error);
+        launch::prepare_node_files(node, &self.dir).map_err(start_error)?;
         let mut started =
             StartedNode::start(&launch.program, node, &self.dir, launch.arguments).map_err(start_error)?;
 
@@ -346,14 +350,6 @@ fn check_configuration(launch: &LaunchCommand) -> Result<(), ActionError> {
     let message =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()).join("\n");
     Err(ActionError { reason: format!("{binary} rejects the configuration: {}", message.trim()) })
-}
-
-async fn stop(name: &NodeName, record: &ProcessRecord) -> Result<(), ActionError> {
-    let stopped = match launch::stop(name.as_str(), record, STOP_GRACE, |_| {}).await {
-        Err(launch::Error::Hangs { .. }) => launch::kill(name.as_str(), record, KILL_GRACE).await,
-        other => other,
-    };
-    stopped.map_err(|error| ActionError::because(&format!("{name} does not stop"), &error))
 }
 
 impl RollDriver for LocalRollDriver {
@@ -419,6 +415,12 @@ impl RollDriver for LocalRollDriver {
 
     async fn settings(&self) -> ObservedSettings {
         observe_settings(&self.dir, &self.saved.lock(), &self.topology)
+    }
+
+    fn next_binaries(&self) -> BTreeMap<NodeName, PathBuf> {
+        let saved = self.saved.lock();
+        let names = self.topology.nodes().iter().map(|node| &node.name);
+        names.map(|name| (name.clone(), self.binary_for(&saved.start_of(name)))).collect()
     }
 }
 

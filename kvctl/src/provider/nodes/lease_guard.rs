@@ -16,9 +16,15 @@ use crate::state::{ClusterDir, ClusterLock, Error, describe_lock_holder};
 pub struct LeaseGuard {
     lease_id: Mutex<String>,
     dir_lock: Mutex<Option<ClusterLock>>,
+    is_locked_by_caller: bool,
 }
 
 impl LeaseGuard {
+    /// Returns a guard for a command that may hold the directory lock already.
+    pub(crate) fn new(is_locked_by_caller: bool) -> Self {
+        Self { is_locked_by_caller, ..Self::default() }
+    }
+
     /// Returns the id of the lease, which also identifies the operation.
     #[must_use]
     pub fn operation(&self) -> String {
@@ -28,14 +34,14 @@ impl LeaseGuard {
     /// Whether the directory lock is held.
     #[must_use]
     pub fn is_held(&self) -> bool {
-        self.dir_lock.lock().is_some()
+        self.is_locked_by_caller || self.dir_lock.lock().is_some()
     }
 
     /// Acquires the lock and the lease, or renews the lease.
     ///
     /// # Errors
-    /// Another kvctl or operator holds the cluster, or too few nodes responded. A failed renewal keeps the lock,
-    /// because nodes may be in the middle of a restart.
+    /// Another kvctl or operator holds the cluster, or too few nodes responded. The lock is kept in the second
+    /// case, because a start needs no majority, and after a failed renewal, because nodes may be restarting.
     pub async fn take(
         &self,
         dir: &ClusterDir,
@@ -49,7 +55,7 @@ impl LeaseGuard {
         }
         self.lease_id.lock().clone_from(&lease.id);
         let granted = nodes.lease(lease, duration).await;
-        if is_first_attempt && granted.is_err() {
+        if is_first_attempt && matches!(granted, Err(LeaseRefused::Held { .. })) {
             drop(self.dir_lock.lock().take());
         }
         granted
@@ -67,11 +73,7 @@ impl From<Error> for LeaseRefused {
     fn from(error: Error) -> Self {
         match error {
             Error::Busy { pid, .. } => Self::Held { holder: describe_lock_holder(pid), until: "it ends".to_owned() },
-            other => {
-                // There is no refusal for a local error, so the lock is reported as a single voter that failed.
-                let why = ActionError::because("cannot take the lock", &other).reason;
-                Self::TooFew { granted: 0, needed: 1, why }
-            }
+            other => Self::Lock { why: ActionError::because("cannot take the lock", &other).reason },
         }
     }
 }

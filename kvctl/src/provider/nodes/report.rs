@@ -168,6 +168,11 @@ pub fn is_disk_full(reasons: &str) -> bool {
     reasons.contains("disk failed: ")
 }
 
+/// Whether the reasons that [`failed_readiness_checks`] returned include a rebuild, or the wait for one.
+pub(crate) fn is_rebuilding(reasons: &str) -> bool {
+    reasons.contains(" rebuilt")
+}
+
 // Names of release 0.3.0.
 #[doc(hidden)]
 pub use self::{

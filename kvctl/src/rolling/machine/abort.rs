@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::{RollDecision, RollMachine, RollStep};
 use crate::rolling::change::ChangeSide;
-use crate::rolling::driver::ActionError;
 use crate::rolling::event::{RollEventKind, RollOutcome};
 use crate::rolling::gate::RollGate;
 use crate::rolling::journal::{BatchStage, RestartBatch};
@@ -16,8 +15,7 @@ use crate::rolling::observation::ClusterObservation;
 impl RollMachine {
     /// Handles the timeout of a gate.
     pub(super) fn gate_timed_out(&mut self, now: Duration, gate: RollGate, awaited: String) {
-        let nodes = self.journal.batch.as_ref().map(RestartBatch::names).unwrap_or_default();
-        self.roll_back_or_stop(now, RollOutcome::TimedOut { nodes, gate, awaited });
+        self.roll_back_or_stop(now, RollOutcome::TimedOut { nodes: self.batch_names(), gate, awaited });
     }
 
     /// Rolls back or stops after the last attempt at an action has failed. `self.outcome` holds that failure.
@@ -41,9 +39,9 @@ impl RollMachine {
     }
 
     /// Ends the run after a failed patch. The batch is back in service, and its nodes are still to be done.
-    pub(super) fn patch_failed(&mut self, error: &ActionError) {
+    pub(super) fn patch_failed(&mut self, what: String) {
         self.journal.batch = None;
-        self.finish_run(RollOutcome::Failed { what: error.reason.clone() });
+        self.finish_run(RollOutcome::Failed { what });
     }
 
     /// Rolls back if the batch is a canary that got the change, and otherwise stops the roll.

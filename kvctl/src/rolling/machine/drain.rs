@@ -49,7 +49,7 @@ impl RollMachine {
         let nodes = order::next_batch(&self.journal.left, observation, &health, budget, canary, &self.limits);
         let already_unhealthy = nodes.iter().all(|node| health.unwell.contains(node));
 
-        let reasons = if self.goal == RollGoal::Start {
+        let reasons = if !self.goal.is_disruptive() {
             Vec::new()
         } else if self.journal.is_untouched() {
             // Before the first node is touched, all batches are checked, so that the roll does not stop halfway.
@@ -145,6 +145,10 @@ impl RollMachine {
         if self.is_renewal_due(now) {
             return Some(RollDecision::Lease);
         }
+        // The first request has found no other operator, and a start may be what restores the majority.
+        if !self.goal.is_disruptive() {
+            return None;
+        }
         if self.lease.is_fresh(now, self.limits.lease) || self.limits.is_disabled(SafetyRule::Lease) {
             return None;
         }
@@ -190,7 +194,7 @@ impl RollMachine {
         if let Some(decision) = self.request_lease_unless_fresh(now) {
             return Some(decision);
         }
-        if self.goal == RollGoal::Start {
+        if !self.goal.is_disruptive() {
             self.skip_drain(now);
             return None;
         }
@@ -217,6 +221,16 @@ impl RollMachine {
             return None;
         }
         Some(RollDecision::Act(drains))
+    }
+
+    /// Takes a batch that is back in service down once more, with all the checks of a healthy one.
+    pub(super) fn repeat_batch(&mut self, now: Duration) {
+        if let Some(batch) = &mut self.journal.batch {
+            batch.stage = BatchStage::Drain;
+            batch.bad = false;
+        }
+        self.resumed = false;
+        self.enter(RollStep::Drain, now);
     }
 
     /// Moves on to starting the batch. The nodes may be running already, so the gates must not demand a new process.
@@ -303,7 +317,7 @@ impl RollMachine {
         match self.goal {
             RollGoal::Stop => return Some(self.act_on_batch(|node| RollAction::Stop { node })),
             RollGoal::Start => return Some(self.act_on_batch(|node| RollAction::Start { node })),
-            RollGoal::Restart => {}
+            RollGoal::Restart | RollGoal::StartChanged => {}
         }
 
         let batch = self.journal.batch.as_mut()?;
@@ -324,8 +338,10 @@ impl RollMachine {
         }
 
         debug_assert!(
-            self.lease.is_fresh(now, self.limits.lease) || self.limits.is_disabled(SafetyRule::Lease),
-            "a node is restarted only under a fresh lease"
+            self.lease.is_fresh(now, self.limits.lease)
+                || !self.goal.is_disruptive()
+                || self.limits.is_disabled(SafetyRule::Lease),
+            "a running node is restarted only under a fresh lease"
         );
         Some(RollDecision::Act(restarts))
     }

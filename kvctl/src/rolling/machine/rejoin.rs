@@ -42,6 +42,7 @@ impl RollMachine {
 
         // A node that only has to run skips the remaining gates, the probe and the soak, but is still undrained.
         match gate {
+            RollGate::Restart if self.goal == RollGoal::StartChanged => self.finish_batch(now),
             RollGate::Service if only_needs_to_run => self.finish_batch(now),
             // A new process does not show that the command has succeeded: the host starts one after a failure too.
             RollGate::Service if self.journal.patch.is_some() => self.enter(RollStep::ConfirmPatch, now),

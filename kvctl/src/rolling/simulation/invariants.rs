@@ -24,6 +24,7 @@ fn check(seed: u64) -> Result<(), String> {
         failed_actions: rate(100),
         failed_starts: rate(100),
         failed_commands: 0,
+        early_starts: 0,
         crashes: rate(60),
         gossip: 100 + rate(5000),
         start: 500 + rate(20_000),

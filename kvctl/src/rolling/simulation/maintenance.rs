@@ -5,6 +5,7 @@
 use super::world::{FaultRates, SimRollCluster};
 use super::{KillPoint, SimOperator, journal, limits, scenario_rng, violations};
 use crate::rolling::change::{HostPatch, RollChange};
+use crate::rolling::driver::OperatorLease;
 use crate::rolling::event::RollOutcome;
 use crate::rolling::machine::{RollGoal, RollMachine};
 use crate::rolling::order::MaxUnavailable;
@@ -56,6 +57,39 @@ fn stopped_node_blocks_every_other_stop_until_it_is_started() {
     }
 }
 
+/// Covers every set of stopped nodes, and starts them in both orders.
+#[test]
+fn each_start_succeeds_whichever_nodes_are_down() {
+    for (zones, nodes_per_zone, replicas) in [(1, 1, 1), (2, 1, 2), (3, 1, 3), (3, 2, 3)] {
+        let count = zones * nodes_per_zone;
+        for set in 1..1_u64 << count {
+            let mut stopped: Vec<usize> = (0..count).filter(|index| set & (1 << index) != 0).collect();
+            for has_load_balancer in [false, true] {
+                let mut world = SimRollCluster::new(set, zones, nodes_per_zone, replicas);
+                world.has_load_balancer = has_load_balancer;
+                stopped.iter().for_each(|index| world.stop(*index, u64::MAX));
+
+                for index in &stopped {
+                    assert_eq!(run_on_node(&mut world, RollGoal::Start, *index), RollOutcome::Done, "{stopped:?}");
+                }
+                assert_eq!(violations(&world), [""; 0], "{stopped:?}");
+                stopped.reverse();
+            }
+        }
+    }
+}
+
+#[test]
+fn start_is_refused_while_any_running_node_names_another_operator() {
+    let mut world = SimRollCluster::new(0, 3, 1, 3);
+    let other = OperatorLease { id: "other".to_owned(), holder: "ann".to_owned() };
+    world.lease(&other, 600_000).expect("nobody else has it");
+    (0..2).for_each(|index| world.stop(index, u64::MAX));
+
+    assert!(matches!(run_on_node(&mut world, RollGoal::Start, 0), RollOutcome::NoLease { .. }));
+    assert_eq!(world.nodes[0].restarts, 0);
+}
+
 #[test]
 fn start_undrains_a_running_node_without_restarting_it() {
     for seed in 0..SEEDS {
@@ -75,7 +109,7 @@ fn node_is_done_only_if_its_command_has_succeeded() {
     for seed in 0..SEEDS {
         let mut rng = scenario_rng(seed);
         let mut world = unreliable_cluster(seed);
-        world.faults = FaultRates { failed_commands: 300, crashes: 5, ..world.faults };
+        world.faults = FaultRates { failed_commands: 300, early_starts: 300, crashes: 5, ..world.faults };
         let budget = if seed % 4 < 2 { MaxUnavailable::Zone } else { MaxUnavailable::default() };
         let mut saved = journal(&mut world, RollChange::default(), budget);
         saved.patch = Some(HostPatch { exec: Some("upgrade".to_owned()), reboot: true });
@@ -93,6 +127,7 @@ fn node_is_done_only_if_its_command_has_succeeded() {
             saved = operator.saved;
             for node in world.nodes.iter().filter(|node| saved.done.contains(&node.name)) {
                 assert_eq!(node.patch_result, Some(true), "seed {seed}: {} counts as done", node.name);
+                assert!(!node.awaits_reboot, "seed {seed}: {} counts as done without its reboot", node.name);
             }
             if outcome == Some(RollOutcome::Failed { what: "the command failed".to_owned() }) {
                 failures += 1;

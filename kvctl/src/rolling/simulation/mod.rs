@@ -139,6 +139,11 @@ impl SimOperator {
                 self.machine.leased(self.since(world.now), response);
                 self.next_turn_at = world.now + 10 + self.durations.lease.draw(&mut world.rng);
             }
+            RollDecision::CheckPatches(nodes) => {
+                let states = nodes.iter().map(|node| world.patch_state(node.as_str())).collect();
+                self.machine.checked_patches(self.since(world.now), states);
+                self.next_turn_at = world.now + 10 + self.durations.action.draw(&mut world.rng);
+            }
             RollDecision::Act(actions) if self.action_delay == 0 => self.act(world, &actions),
             RollDecision::Act(actions) => {
                 self.decided = Some(actions);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use infra::topology::{NodeName, ZoneName};
 
-use crate::rolling::change::ChangeSide;
+use crate::rolling::change::{ChangeSide, PatchState};
 use crate::rolling::driver::{ActionError, LeaseRefused, OperatorLease, RollAction};
 use crate::rolling::observation::{
     ClockOffset, ClusterObservation, LatencyHistogram, NodeObservation, ObservedPeer, ObservedRing, RollNodeReport,
@@ -49,6 +49,8 @@ pub(super) struct FaultRates {
     pub(super) failed_starts: u64,
     /// The rate at which the command of a patch fails. Its node is started again all the same.
     pub(super) failed_commands: u64,
+    /// Somebody starts a node while its host is being patched.
+    pub(super) early_starts: u64,
     /// A random node crashes during an observation, and returns later.
     pub(super) crashes: u64,
     /// Maximum gossip delay.
@@ -99,6 +101,8 @@ pub(super) struct SimRollNode {
     pub(super) stays_behind: bool,
     /// Whether the command of a patch has succeeded, as the host records it. `None` if it has not run.
     pub(super) patch_result: Option<bool>,
+    /// Whether the node was started during its patch, so that its host has not rebooted.
+    pub(super) awaits_reboot: bool,
     lease: Option<(String, u64)>,
 }
 
@@ -142,6 +146,7 @@ impl SimRollCluster {
             cut_off: false,
             stays_behind: false,
             patch_result: None,
+            awaits_reboot: false,
             lease: None,
         };
         let nodes = (0..zones).flat_map(|zone| (0..nodes_per_zone).map(move |index| node(zone, index))).collect();
@@ -315,7 +320,7 @@ impl SimRollCluster {
                     }
                     Ok(())
                 }
-                RollAction::ConfirmPatch { node } => self.confirm_patch(node),
+                RollAction::ConfirmPatch { .. } => unreachable!("a roll checks patches instead"),
             };
             let lost = self.rng.happens(self.faults.lost_responses);
             results.push(if lost { failed("no answer") } else { done });
@@ -340,7 +345,9 @@ impl SimRollCluster {
             || (side == ChangeSide::New && self.defect == ChangeDefect::Dies);
         self.stop(index, if dies { NEVER } else { start });
         let command_succeeds = !self.rng.happens(self.faults.failed_commands);
+        let is_started_early = self.faults.early_starts > 0 && self.rng.happens(self.faults.early_starts);
         let node = &mut self.nodes[index];
+        node.awaits_reboot = is_started_early;
         node.patch_result.get_or_insert(command_succeeds);
         node.side = side;
         node.disrupted_by_roll = true;
@@ -355,11 +362,19 @@ impl SimRollCluster {
     }
 
     /// Reports the result of a host's patch, and forgets a failure.
-    fn confirm_patch(&mut self, node: &str) -> Result<(), ActionError> {
+    pub(super) fn patch_state(&mut self, node: &str) -> PatchState {
+        if self.rng.happens(self.faults.failed_actions) {
+            return PatchState::Unfinished("no answer".to_owned());
+        }
+
         let index = self.find(node);
-        let result = &mut self.nodes[index].patch_result;
-        *result = result.filter(|has_succeeded| *has_succeeded);
-        result.map(drop).ok_or_else(|| ActionError { reason: "the command failed".to_owned() })
+        let node = &mut self.nodes[index];
+        node.patch_result = node.patch_result.filter(|has_succeeded| *has_succeeded);
+        match node.patch_result {
+            None => PatchState::Failed("the command failed".to_owned()),
+            Some(_) if node.awaits_reboot => PatchState::AwaitsReboot,
+            Some(_) => PatchState::Done,
+        }
     }
 
     /// Checks the invariants that must hold whenever a node is drained or restarted.

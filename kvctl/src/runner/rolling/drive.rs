@@ -50,7 +50,8 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         let screen = RollDisplay::new(session, observation, machine.goal());
         let began = clock::monotonic_now();
         // Only a resumed roll already has its journal on disk.
-        let written = journal_file::load(dir).ok().flatten().filter(|saved| saved.id == machine.journal().id);
+        let is_own = |saved: &RollJournal| machine.goal() == RollGoal::Restart && saved.id == machine.journal().id;
+        let written = journal_file::load(dir).ok().flatten().filter(is_own);
         Self {
             session,
             dir,
@@ -123,6 +124,11 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
                     self.warn_about_lease(response.as_ref().ok().copied());
                     self.machine.leased(requested_at, response.map(drop));
                 }
+                RollDecision::CheckPatches(nodes) => {
+                    let checks = join_all(nodes.iter().map(|node| self.driver.patch_state(node)));
+                    let states = self.with_redraws(self.keeping_lease(checks)).await;
+                    self.machine.checked_patches(self.elapsed(), states);
+                }
                 RollDecision::Act(actions) => {
                     debug_assert!(
                         self.machine.goal() != RollGoal::Restart
@@ -187,18 +193,21 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
             }
             self.driver.perform(action).await
         }));
-        tokio::select! {
-            results = work => results,
-            never = self.keep_lease() => never,
-        }
+        self.keeping_lease(work).await
     }
 
-    /// Renews the lease while it is polled. Errors are ignored, because the state machine's own renewal detects them.
-    async fn keep_lease<T>(&self) -> T {
+    /// Runs `work`, and renews the lease meanwhile. The state machine's own renewal detects any refusal.
+    async fn keeping_lease<T>(&self, work: impl Future<Output = T>) -> T {
         let time = self.machine.lease_time();
-        loop {
-            clock::sleep(time / 3).await;
-            drop(self.driver.lease(&self.lease, time).await);
+        let renewals = async {
+            loop {
+                clock::sleep(time / 3).await;
+                drop(self.driver.lease(&self.lease, time).await);
+            }
+        };
+        tokio::select! {
+            done = work => done,
+            never = renewals => never,
         }
     }
 

@@ -22,44 +22,15 @@ use crate::state::{self, ClusterDir, read_bounded};
 /// Size limit of a journal in bytes, a hundred times what a thousand nodes need.
 const MAX_JOURNAL_BYTES: u64 = 16 * 1024 * 1024;
 
-/// The id prefix of a roll in which `cluster up` replaces instances. Using the id keeps the journal readable by earlier
-/// releases.
-pub(crate) const REPLACEMENT_ID_PREFIX: &str = "replace-";
-
-/// A roll that has left a journal on this machine. It is the JSON field `unfinished_roll`.
-///
-/// It may still be running. Only its lock would show that, and taking that could make another command fail.
+/// The progress of a roll that has left a journal on this machine. It is the JSON field `unfinished_roll`.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct UnfinishedRoll {
     /// `None` if the journal cannot be read.
-    begun: Option<String>,
-    done: Vec<NodeName>,
-    left: Vec<NodeName>,
+    pub(crate) begun: Option<String>,
+    pub(crate) done: Vec<NodeName>,
+    pub(crate) left: Vec<NodeName>,
     pub(crate) summary: String,
     pub(crate) advice: String,
-}
-
-impl UnfinishedRoll {
-    pub(crate) fn warning(&self) -> String {
-        format!("warning: {}\n         {}", self.summary, self.advice)
-    }
-}
-
-/// Describes the roll whose journal is in the directory, if any. It never fails, because it only adds to a report.
-pub(crate) fn find_unfinished(dir: &ClusterDir) -> Option<UnfinishedRoll> {
-    let RollJournal { id, begun, done, left, .. } = match load(dir).transpose()? {
-        Ok(journal) => journal,
-        Err(error) => {
-            let summary = format!("a rolling restart is unfinished, and {}", error.message());
-            return Some(UnfinishedRoll { summary, advice: error.hints().join("; "), ..UnfinishedRoll::default() });
-        }
-    };
-
-    let progress = format!("{} of {} nodes are done", done.len(), done.len() + left.len());
-    let summary = format!("the rolling restart that began at {begun} is running or was interrupted: {progress}");
-    let resume = if id.starts_with(REPLACEMENT_ID_PREFIX) { "cluster up" } else { "rolling-restart --resume" };
-    let advice = format!("to continue it: kvctl {resume}; to give it up: kvctl rolling-restart --abandon");
-    Some(UnfinishedRoll { begun: Some(begun), done, left, summary, advice })
 }
 
 /// The journal of an unfinished roll, if there is one.
@@ -84,6 +55,30 @@ pub(crate) fn load(dir: &ClusterDir) -> Result<Option<RollJournal>, CommandError
 pub(crate) fn write(dir: &ClusterDir, journal: &RollJournal) -> Result<(), CommandError> {
     let bytes = serde_json::to_vec_pretty(journal).expect("invariant: plain structs serialize");
     Ok(write_private(&journal_path(dir), &bytes).map_err(state::Error::from)?)
+}
+
+/// Adds new nodes to an unfinished roll that brings a change to all `existing` ones. They would otherwise keep the old
+/// binary and settings.
+///
+/// # Errors
+/// The journal cannot be replaced.
+pub(crate) fn extend(
+    dir: &ClusterDir,
+    mut journal: RollJournal,
+    existing: &[NodeName],
+    added: &[NodeName],
+) -> Result<(), CommandError> {
+    let has_change = journal.change.program.is_some() || journal.change.config.is_some();
+    let is_covered = |node: &NodeName| journal.done.contains(node) || journal.left.contains(node);
+    if added.is_empty() || !has_change || !existing.iter().all(is_covered) {
+        return Ok(());
+    }
+
+    // A node may have the name of one that was removed during the roll.
+    journal.done.retain(|node| !added.contains(node));
+    journal.left.retain(|node| !added.contains(node));
+    journal.left.extend_from_slice(added);
+    write(dir, &journal)
 }
 
 /// Removes the journal of a roll that is over.

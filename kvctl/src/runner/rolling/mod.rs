@@ -18,10 +18,12 @@ use std::time::Duration;
 use infra::topology::{NodeName, ZoneName};
 
 use self::drive::RollRunner;
+use self::journal_file::UnfinishedRoll;
 use self::review::ChangeReview;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::artifacts;
+use crate::provider::nodes::report;
 use crate::rolling::change::{HostPatch, RollChange};
 use crate::rolling::driver::RollDriver;
 use crate::rolling::event::RollOutcome;
@@ -30,8 +32,9 @@ use crate::rolling::limits::RollLimits;
 use crate::rolling::machine::{RollGoal, RollMachine};
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::order::{self, MaxUnavailable};
+use crate::rolling::reason::UnsafeReason;
 use crate::session::Session;
-use crate::state::{self, ClusterDir};
+use crate::state::ClusterDir;
 
 /// The command that a roll runs for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +43,10 @@ pub(crate) enum RollPurpose {
     /// `cluster up` rolls out `node_settings`. It prints its own result, so a roll that stops is an error. With
     /// `resume`, it finishes only the current batch, because the settings may have changed since.
     NodeSettings,
+    /// Like `NodeSettings`, for those of the selected nodes that are in the ring and not ready.
+    SettingsOfUnready,
+    /// Like `NodeSettings`, for nodes that are stopped.
+    SettingsOfStopped,
     NodeStop,
     NodeStart,
 }
@@ -47,23 +54,26 @@ pub(crate) enum RollPurpose {
 impl RollPurpose {
     const fn goal(self) -> RollGoal {
         match self {
-            Self::RollingRestart | Self::NodeSettings => RollGoal::Restart,
+            Self::RollingRestart | Self::NodeSettings | Self::SettingsOfUnready => RollGoal::Restart,
+            Self::SettingsOfStopped => RollGoal::StartChanged,
             Self::NodeStop => RollGoal::Stop,
             Self::NodeStart => RollGoal::Start,
         }
     }
 
+    /// Whether the roll is a step of `cluster up`, which holds the directory's lock.
+    pub(crate) const fn is_part_of_up(self) -> bool {
+        matches!(self, Self::NodeSettings | Self::SettingsOfUnready | Self::SettingsOfStopped)
+    }
+
     /// Returns the hint for a run that was aborted.
     const fn resume_hint(self) -> &'static str {
-        match self {
-            Self::RollingRestart => output::RESUME_HINT,
-            Self::NodeSettings | Self::NodeStop | Self::NodeStart => output::REPEAT_HINT,
-        }
+        if matches!(self, Self::RollingRestart) { output::RESUME_HINT } else { output::REPEAT_HINT }
     }
 }
 
 /// Options of a rolling restart.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct RollOptions {
     pub(crate) purpose: RollPurpose,
     /// With `zones`, the nodes to restart. Both empty means all nodes.
@@ -75,8 +85,8 @@ pub(crate) struct RollOptions {
     pub(crate) resume: bool,
     /// Undrain the nodes of the roll in the journal, and delete the journal.
     pub(crate) abandon: bool,
-    /// Timeout of each step of a node's return to service.
-    pub(crate) timeout: Duration,
+    /// Timeout of each step of a node's return to service. `None` keeps that of a resumed roll, or the default.
+    pub(crate) timeout: Option<Duration>,
     /// How long a node must serve before the next one restarts.
     pub(crate) soak: Duration,
     pub(crate) accept_outage: bool,
@@ -84,6 +94,8 @@ pub(crate) struct RollOptions {
     pub(crate) change: RollChange,
     /// Hosts only: the command and the reboot.
     pub(crate) patch: Option<HostPatch>,
+    /// Dry runs only: why the real command would be refused before it looks at the nodes.
+    pub(crate) obstacle: Option<String>,
 }
 
 impl RollOptions {
@@ -98,18 +110,25 @@ impl RollOptions {
             dry_run: false,
             resume: false,
             abandon: false,
-            timeout: limits.back,
+            timeout: None,
             // Without a change there is nothing to compare the traffic for.
             soak: if purpose.goal() == RollGoal::Restart { limits.soak } else { Duration::ZERO },
             accept_outage: false,
             change: RollChange::default(),
             patch: None,
+            obstacle: None,
         }
     }
 
     /// Returns the patch to apply: the journal's when resuming, else the requested one.
     pub(crate) fn effective_patch(&self, unfinished: Option<&RollJournal>) -> Option<HostPatch> {
         unfinished.filter(|_| self.resume).map_or(&self.patch, |journal| &journal.patch).clone()
+    }
+
+    /// Returns the timeout of each step: the requested one, else the journal's when resuming, else the default.
+    pub(crate) fn effective_timeout(&self, unfinished: Option<&RollJournal>) -> Duration {
+        let resumed = unfinished.filter(|_| self.resume).and_then(|journal| journal.timeout);
+        self.timeout.or(resumed).unwrap_or(RollLimits::default().back)
     }
 }
 
@@ -146,15 +165,17 @@ pub(crate) struct Roll<'a, D> {
     /// The cluster's directory, which holds the journal.
     pub(crate) dir: &'a ClusterDir,
     pub(crate) driver: &'a D,
+    /// The report on an unfinished roll, for the output of a dry run.
+    pub(crate) unfinished_roll: Option<UnfinishedRoll>,
 }
 
 impl<D: RollDriver> Roll<'_, D> {
-    /// Starts, resumes or abandons a roll.
+    /// Starts, resumes or abandons a roll. The caller has checked that `unfinished` allows that.
     ///
     /// # Errors
-    /// The options conflict with the presence or absence of an unfinished roll, or the journal cannot be written.
+    /// The options select no node of the cluster, or the journal cannot be written.
     pub(crate) async fn run(&self, unfinished: Option<RollJournal>, change: RollChange) -> Result<Exit, CommandError> {
-        let rejoin_timeout = self.options.timeout;
+        let rejoin_timeout = self.options.effective_timeout(unfinished.as_ref());
         let limits = RollLimits { back: rejoin_timeout, soak: self.options.soak, ..RollLimits::default() };
         let observation = self.driver.observe().await;
 
@@ -164,15 +185,13 @@ impl<D: RollDriver> Roll<'_, D> {
                 releases::refuse_skipped_release(&observation, &journal).await?;
                 RollMachine::new(journal, limits)
             }
-            None if self.options.resume || self.options.abandon => {
-                return Err(CommandError::usage("there is no unfinished rolling restart")
-                    .hint("to start one: kvctl rolling-restart"));
+            _ => {
+                let mut journal = self.new_journal(&observation, change)?;
+                // A killed roll leaves its lease behind. That must not keep `node start` from bringing a node back, and
+                // the directory's lock proves that the roll no longer runs.
+                journal.id = unfinished.map_or(journal.id, |unfinished| unfinished.id);
+                return self.begin(&observation, journal, limits).await;
             }
-            // A dry run changes nothing and a start takes nothing down, so an unfinished roll does not block them.
-            Some(journal) if !self.options.dry_run && self.options.purpose != RollPurpose::NodeStart => {
-                return Err(existing_roll_error(self.dir, &journal));
-            }
-            Some(_) | None => return self.begin(&observation, change, limits).await,
         };
         self.execute(machine, &observation, None).await
     }
@@ -181,22 +200,25 @@ impl<D: RollDriver> Roll<'_, D> {
     async fn begin(
         &self,
         observation: &ClusterObservation,
-        change: RollChange,
+        journal: RollJournal,
         limits: RollLimits,
     ) -> Result<Exit, CommandError> {
-        let Self { session, options, dir, driver } = *self;
-        let journal = self.new_journal(observation, change)?;
+        let Self { session, options, driver, .. } = *self;
+        if options.purpose == RollPurpose::SettingsOfUnready && journal.left.is_empty() {
+            return Ok(Exit::Ok);
+        }
         releases::refuse_skipped_release(observation, &journal).await?;
 
-        let (batches, reasons) = order::preview(observation, &journal, &limits);
+        let (batches, mut reasons) = order::preview(observation, &journal, &limits);
         let in_order: Vec<NodeName> = batches.iter().flat_map(|batch| batch.nodes.clone()).collect();
-        let review = ChangeReview::of(driver, observation, &journal, &in_order, &options.change).await;
-        let unfinished = journal_file::find_unfinished(dir);
-        if let Some(unfinished) = &unfinished {
-            session.ui.warn(unfinished.warning());
-        }
+        let review = match options.purpose {
+            RollPurpose::NodeStop | RollPurpose::NodeStart => None,
+            _ => ChangeReview::of(driver, observation, &journal, &in_order, &options.change).await,
+        };
         if options.dry_run {
-            let preview = output::RollPreview { batches, reasons, change: review, unfinished_roll: unfinished };
+            reasons.splice(..0, options.obstacle.clone().map(|why| UnsafeReason::Rejected { why }));
+            let unfinished_roll = self.unfinished_roll.clone();
+            let preview = output::RollPreview { batches, reasons, change: review, unfinished_roll };
             return output::print_preview(session, observation, &journal, options.purpose, preview);
         }
 
@@ -225,7 +247,7 @@ impl<D: RollDriver> Roll<'_, D> {
         observation: &ClusterObservation,
         review: Option<&ChangeReview>,
     ) -> Result<Exit, CommandError> {
-        let Self { session, options, dir, driver } = *self;
+        let Self { session, options, dir, driver, .. } = *self;
         let finishes_only_batch = options.purpose == RollPurpose::NodeSettings && options.resume;
         if finishes_only_batch {
             machine.interrupt();
@@ -255,7 +277,11 @@ impl<D: RollDriver> Roll<'_, D> {
 
     fn new_journal(&self, observation: &ClusterObservation, change: RollChange) -> Result<RollJournal, CommandError> {
         let requested = self.options;
-        let nodes = self.selected_nodes(observation)?;
+        let mut nodes = self.selected_nodes(observation)?;
+        if requested.purpose == RollPurpose::SettingsOfUnready {
+            nodes.retain(|node| may_be_cured(observation, node));
+        }
+
         let has_change = change != RollChange::default();
         let has_named_nodes = !requested.nodes.is_empty();
         let options = JournalOptions {
@@ -267,6 +293,7 @@ impl<D: RollDriver> Roll<'_, D> {
         let mut journal =
             RollJournal::new(journal_file::new_id()?, journal_file::now_rfc3339(), change, options, nodes);
         journal.patch.clone_from(&requested.patch);
+        journal.timeout = requested.timeout.filter(|timeout| *timeout != RollLimits::default().back);
         Ok(journal)
     }
 
@@ -302,25 +329,9 @@ impl<D: RollDriver> Roll<'_, D> {
     }
 }
 
-/// Returns the error for an existing journal, whose roll is either still running or was interrupted.
-fn existing_roll_error(dir: &ClusterDir, journal: &RollJournal) -> CommandError {
-    // A running roll holds the lock, so trying to take it distinguishes the two cases. In AWS, this process has it.
-    if let Err(busy @ state::Error::Busy { pid, .. }) = dir.lock()
-        && pid != Some(std::process::id())
-    {
-        return CommandError::new(Exit::Refused, busy.to_string())
-            .hint("nothing was changed; wait for it to finish")
-            .contended();
-    }
-    unfinished_error(journal)
-}
-
-pub(crate) fn unfinished_error(journal: &RollJournal) -> CommandError {
-    let done = journal.done.len();
-    let total = journal.done.len() + journal.left.len();
-    let message =
-        format!("the rolling restart that began at {} is unfinished: {done} of {total} nodes are done", journal.begun);
-    CommandError::new(Exit::Refused, message)
-        .hint("to continue it: kvctl rolling-restart --resume")
-        .hint("to abandon it: kvctl rolling-restart --abandon")
+/// Whether a node is unready for a reason that a setting may cure. One that is joining or being rebuilt only needs time.
+fn may_be_cured(observation: &ClusterObservation, node: &NodeName) -> bool {
+    let holds_replicas = observation.ring.iter().flat_map(|ring| &ring.partitions).flatten().any(|other| other == node);
+    let why_not_ready = observation.report(node).and_then(|report| report.not_ready.as_deref());
+    holds_replicas && why_not_ready.is_some_and(|why| !report::is_rebuilding(why))
 }

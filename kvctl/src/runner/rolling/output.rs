@@ -14,11 +14,11 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::rolling::event::RollOutcome;
 use crate::rolling::impact::QuorumImpact;
-use crate::rolling::journal::RollJournal;
+use crate::rolling::journal::{BatchStage, RollJournal};
 use crate::rolling::machine::{RollMachine, RollRunSummary};
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::order::MaxUnavailable;
-use crate::rolling::reason::UnsafeReason;
+use crate::rolling::reason::{UnsafeReason, format_nodes, silent_node_remedy};
 use crate::session::Session;
 use crate::ui::table::draw_table;
 use crate::ui::{OutputMode, Tone, pluralize};
@@ -29,6 +29,10 @@ const INDENTED_NEWLINE: &str = "\n         ";
 pub(super) const RESUME_HINT: &str = "to continue: kvctl rolling-restart --resume";
 pub(super) const REPEAT_HINT: &str = "run the same command again to continue";
 const UNCHANGED: &str = "nothing was changed";
+/// The unit refuses `systemctl stop`.
+const END_PATCH_HINT: &str = "to end its command, run there: systemctl kill kvstore-patch";
+/// After an outage of many nodes, `cluster status` names the rest.
+const MAX_ADVISED_NODES: usize = 3;
 
 /// The JSON output of a roll, which is the last line in `jsonl`.
 #[derive(Serialize)]
@@ -118,8 +122,12 @@ pub(super) fn print_result(
         }
         _ => (verdict, render_result(purpose, journal, machine.tally(), outcome, seconds)),
     };
-    if purpose == RollPurpose::NodeSettings {
-        let message = format!("node_settings are not applied to all nodes\n{}", text.replace(INDENTED_NEWLINE, "\n"));
+    if purpose.is_part_of_up() {
+        let message = match purpose {
+            RollPurpose::SettingsOfUnready => format!("node_settings have not cured the unready nodes: {outcome}"),
+            RollPurpose::SettingsOfStopped => format!("stopped nodes keep their recorded settings for now: {outcome}"),
+            _ => format!("node_settings are not applied to all nodes\n{}", text.replace(INDENTED_NEWLINE, "\n")),
+        };
         return if exit == Exit::Ok { Ok(exit) } else { Err(CommandError::new(exit, message)) };
     }
 
@@ -156,9 +164,17 @@ fn render_result(
     let resume_hint = purpose.resume_hint().to_owned();
     let lines = match outcome {
         RollOutcome::Done => success_lines(purpose, &journal.done, tally, seconds),
-        RollOutcome::Abandoned => vec![format!("{done} of {total} nodes were restarted; no node is left drained")],
+        RollOutcome::Abandoned => {
+            let progress = format!("{done} of {total} nodes were restarted; no node is left drained");
+            [vec![progress], abandoned_patch_lines(journal), silent_node_lines(tally)].concat()
+        }
         RollOutcome::Refused { reasons } => refusal_lines(purpose, reasons),
-        RollOutcome::NoLease { why } if journal.is_untouched() => vec![why.clone(), UNCHANGED.to_owned()],
+        RollOutcome::NoLease { why } if journal.is_untouched() && tally.is_contended => {
+            vec![why.clone(), format!("{UNCHANGED}; to wait for the lease, add --lock-timeout 10m")]
+        }
+        RollOutcome::NoLease { why } if journal.is_untouched() => {
+            [vec![why.clone()], silent_node_lines(tally), vec![UNCHANGED.to_owned()]].concat()
+        }
         RollOutcome::TakenBack { .. } => {
             vec![outcome.to_string(), "every node runs as before; see: kvctl logs".to_owned()]
         }
@@ -169,21 +185,53 @@ fn render_result(
         | RollOutcome::Failed { .. }
         | RollOutcome::NoLease { .. } => {
             let progress = format!("{done} of {total} nodes are done; see: kvctl cluster status, kvctl logs");
-            [outcome.to_string(), progress].into_iter().chain(patch_hint(journal)).chain([resume_hint]).collect()
+            let hints =
+                if purpose == RollPurpose::NodeStart { start_hints(journal, tally) } else { patch_hints(journal) };
+            [vec![outcome.to_string(), progress], hints, vec![resume_hint]].concat()
         }
     };
 
     lines.join("\n").replace('\n', INDENTED_NEWLINE)
 }
 
-/// Returns the further hint for a roll with a patch that has stopped. It has no batch if the host has reported a failure.
-fn patch_hint(journal: &RollJournal) -> Option<String> {
-    journal.patch.as_ref()?;
-    let hint = match journal.batch {
-        Some(_) => "the patch may still be running; on its host, see: journalctl --unit kvstore-patch",
-        None => "continuing repeats a failed command; to run another one, first: kvctl rolling-restart --abandon",
+/// Returns the further hints for a roll with a patch that has stopped. It has no batch if the host has reported a failure.
+fn patch_hints(journal: &RollJournal) -> Vec<String> {
+    let hints: &[&str] = match (&journal.patch, &journal.batch) {
+        (None, _) => &[],
+        (_, Some(batch)) if batch.stage == BatchStage::Drain => &[],
+        (_, Some(_)) => {
+            &["the patch may still be running; on its host, see: journalctl --unit kvstore-patch", END_PATCH_HINT]
+        }
+        (_, None) => {
+            &["continuing repeats a failed command; to run another one, first: kvctl rolling-restart --abandon"]
+        }
     };
-    Some(hint.to_owned())
+    hints.iter().map(|hint| (*hint).to_owned()).collect()
+}
+
+/// Describes what a host still does by itself after its roll was abandoned.
+fn abandoned_patch_lines(journal: &RollJournal) -> Vec<String> {
+    let (Some(patch), Some(batch)) = (&journal.patch, &journal.batch) else { return Vec::new() };
+    if batch.stage == BatchStage::Drain {
+        return Vec::new();
+    }
+
+    let nodes = format_nodes(&batch.names());
+    let reboot = if patch.reboot { ", and then reboots the host unless kvnode is running" } else { "" };
+    vec![format!("a patch that still runs on {nodes} continues{reboot}"), END_PATCH_HINT.to_owned()]
+}
+
+/// Returns the remedies that remain if a node does not respond after `node start`.
+fn start_hints(journal: &RollJournal, tally: &RollRunSummary) -> Vec<String> {
+    let Some(node) = journal.left.iter().find(|node| tally.silent.contains(node)) else { return Vec::new() };
+    vec![
+        format!("if its process hangs: kvctl rolling-restart --node {node}"),
+        "if its machine or disk is at fault: kvctl cluster up".to_owned(),
+    ]
+}
+
+fn silent_node_lines(tally: &RollRunSummary) -> Vec<String> {
+    tally.silent.iter().take(MAX_ADVISED_NODES).map(silent_node_remedy).collect()
 }
 
 fn success_lines(purpose: RollPurpose, done: &[NodeName], tally: &RollRunSummary, seconds: f64) -> Vec<String> {
@@ -193,7 +241,14 @@ fn success_lines(purpose: RollPurpose, done: &[NodeName], tally: &RollRunSummary
             "a reboot, a roll with a change, or cluster up outside AWS would also start it".to_owned(),
             format!("to start it: kvctl node start {node}"),
         ],
-        (RollPurpose::NodeStart, [node]) => vec![format!("{node} is in service, and has the writes that it missed")],
+        (RollPurpose::NodeStart, [node]) => {
+            let state = if tally.lacks_quorum {
+                format!("{node} is running, but some keys have no quorum without {}", format_nodes(&tally.silent))
+            } else {
+                format!("{node} is in service, and has the writes that it missed")
+            };
+            [vec![state], silent_node_lines(tally)].concat()
+        }
         _ => vec![success_summary(done.len(), tally, seconds)],
     }
 }
@@ -213,7 +268,7 @@ fn success_summary(done: usize, tally: &RollRunSummary, seconds: f64) -> String 
 /// Returns the reasons for a refusal, followed by their distinct remedies.
 fn refusal_lines(purpose: RollPurpose, reasons: &[UnsafeReason]) -> Vec<String> {
     let remedy = |reason: &UnsafeReason| match (purpose, reason) {
-        // `node start` would need the lease, which needs a majority of the nodes.
+        // `node stop` has no `--accept-outage`.
         (RollPurpose::NodeStop, UnsafeReason::Copies { .. }) => "to stop all nodes: kvctl cluster down".to_owned(),
         _ => reason.remedy(),
     };
@@ -328,7 +383,7 @@ mod tests {
             RollJournal::new("roll".to_owned(), String::new(), RollChange::default(), JournalOptions::default(), left);
         journal.done = done.iter().map(|node| name(node)).collect();
         let slowest = Some((vec![name("a1")], RollGate::InSync, Duration::from_millis(2100)));
-        let tally = RollRunSummary { failed_probes: 0, slowest };
+        let tally = RollRunSummary { slowest, ..RollRunSummary::default() };
         let exit = roll_exit_code(end, journal.is_untouched());
         let text = render_result(RollPurpose::RollingRestart, &journal, &tally, end, 21.4);
         format!("{}  {text}\nexit {}", verdict_label(exit, end).0, exit as u8)
@@ -343,9 +398,9 @@ mod tests {
                 UnsafeReason::Quorum { nodes: vec![name("b1")], partitions: 1, left: 1, of: 3, needed: 2, missing },
             ];
             let lines = refusal_lines(RollPurpose::RollingRestart, &reasons);
-            lines.into_iter().filter(|line| line.starts_with("bring")).collect::<Vec<_>>()
+            lines.into_iter().filter(|line| line.contains("kvctl")).collect::<Vec<_>>()
         };
-        assert_eq!(remedies("a1"), ["bring a1 back: kvctl node start a1, or kvctl cluster up"]);
+        assert_eq!(remedies("a1"), ["start a1: kvctl node start a1; if its machine or disk is gone: kvctl cluster up"]);
         assert_eq!(remedies("c1").len(), 2);
     }
 
@@ -358,7 +413,7 @@ mod tests {
         let away = UnsafeReason::Silent { node: name("a1"), why: "its process 41233 is gone".to_owned() };
         insta::assert_snapshot!(rendered(&[], &RollOutcome::Refused { reasons: vec![away.clone()] }), @r"
         REFUSED  a1 does not answer: its process 41233 is gone
-                 bring a1 back: kvctl node start a1, or kvctl cluster up
+                 start a1: kvctl node start a1; if its machine or disk is gone: kvctl cluster up
                  nothing was changed
         exit 13
         ");

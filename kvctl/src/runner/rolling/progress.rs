@@ -34,7 +34,11 @@ impl<'a> RollDisplay<'a> {
         let progress = session.ui.progress();
         let task = Some(progress.task("preflight"));
         let preflight = Some(preflight_summary(observation));
-        let end_state = if goal == RollGoal::Stop { "stopped" } else { "back in service" };
+        let end_state = match goal {
+            RollGoal::Restart => "back in service",
+            RollGoal::Stop => "stopped",
+            RollGoal::Start | RollGoal::StartChanged => "running",
+        };
         Self {
             session,
             progress,

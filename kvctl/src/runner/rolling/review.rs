@@ -2,7 +2,8 @@
 //!
 //! The driver checks the change, and reads the nodes' settings. Nothing is changed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use infra::topology::NodeName;
 use serde::Serialize;
@@ -37,9 +38,39 @@ struct VersionChange {
     new: Option<String>,
 }
 
+impl VersionChange {
+    /// Describes an upgrade, or a binary that has changed since its nodes started.
+    async fn of(
+        driver: &impl RollDriver,
+        observation: &ClusterObservation,
+        change: &RollChange,
+        nodes: &[NodeName],
+    ) -> Option<Self> {
+        let version_of = |node: &NodeName| Some(observation.report(node)?.version.clone());
+        if let Some(binary) = &change.program {
+            let old = nodes.iter().filter_map(version_of).collect();
+            return Some(Self { old, new: releases::release_of(binary).await });
+        }
+
+        let mut running_by_binary: BTreeMap<PathBuf, BTreeSet<String>> = BTreeMap::new();
+        for (node, binary) in driver.next_binaries().into_iter().filter(|(node, _)| nodes.contains(node)) {
+            running_by_binary.entry(binary).or_default().extend(version_of(&node));
+        }
+        for (binary, mut old) in running_by_binary {
+            let Some(new) = releases::release_of(&binary).await else { continue };
+            old.remove(&new);
+            if !old.is_empty() {
+                return Some(Self { old, new: Some(new) });
+            }
+        }
+        None
+    }
+}
+
 impl ChangeReview {
     /// Reviews the change of a new roll of `nodes`, which are in restart order. `requested` has the paths that the
-    /// operator gave, whereas the journal may have those of copies. Returns `None` for a plain restart.
+    /// operator gave, whereas the journal may have those of copies. Returns `None` for a plain restart
+    /// that keeps the nodes' version.
     pub(super) async fn of(
         driver: &impl RollDriver,
         observation: &ClusterObservation,
@@ -48,7 +79,8 @@ impl ChangeReview {
         requested: &RollChange,
     ) -> Option<Self> {
         let RollJournal { change, patch, .. } = journal;
-        if *change == RollChange::default() && patch.is_none() {
+        let version = VersionChange::of(driver, observation, change, nodes).await;
+        if *change == RollChange::default() && patch.is_none() && version.is_none() {
             return None;
         }
 
@@ -57,12 +89,6 @@ impl ChangeReview {
             ChangeCheck::Rejected(why) => (Some(with_requested_paths(why, change, requested)), None),
             ChangeCheck::Unchecked(what) => (None, Some(what)),
         };
-
-        let mut version = None;
-        if let Some(binary) = &change.program {
-            let old = nodes.iter().filter_map(|node| Some(observation.report(node)?.version.clone())).collect();
-            version = Some(VersionChange { old, new: releases::release_of(binary).await });
-        }
 
         // A file that this release cannot parse is left to the check, because a newer kvnode may know its settings.
         let mut settings = None;

@@ -79,3 +79,12 @@ fn schedule_repairs_and_patches_real_nodes() {
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
     schedule::repair_and_patch(&RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line)));
 }
+
+#[test]
+#[ignore = "deep: terraform-changes"]
+fn up_waits_for_no_stopped_node() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
+    let cluster = RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line));
+    crate::maintenance::up_leaves_stopped_nodes(&cluster);
+}

@@ -82,9 +82,10 @@ fn a_lost_quorum_is_reported_by_doctor_get_and_watch() {
     eventually("the watch reports it", || watch_logged("256 of 256 partitions have no quorum"));
     local.exits(11, "kv get greeting");
     let reported = local.exits(10, "doctor");
-    assert!(reported.contains("UNAVAILABLE") && reported.contains("kvctl cluster up"), "{reported}");
+    assert!(reported.contains("UNAVAILABLE"), "{reported}");
 
-    local.follow_hint(&reported, "UNAVAILABLE");
+    local.follow_hint(&reported, "start a1");
+    local.follow_hint(&reported, "start b1");
     eventually("doctor agrees with status again", || local.run("doctor").exit == 0);
     eventually("the watch reports the recovery", || watch_logged("has a quorum again"));
     local.exits(1, "kv get nothing");

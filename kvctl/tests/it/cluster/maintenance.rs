@@ -14,7 +14,7 @@ use super::runbook_fixes::follow_page;
 const PAGE: &str = "operations/maintenance.md";
 
 /// Writes the cluster's own specification with other `node_settings`, and returns the option that names the file.
-fn write_spec(local: &LocalTestCluster, settings: &str) -> String {
+pub(super) fn write_spec(local: &LocalTestCluster, settings: &str) -> String {
     let printed = local.succeeds("cluster spec");
     let layout = printed.split("node_settings").next().expect("a first part").trim_end_matches("# ");
     fs::write(local.path("next.yaml"), format!("{layout}node_settings: {settings}\n")).expect("written");
@@ -22,7 +22,7 @@ fn write_spec(local: &LocalTestCluster, settings: &str) -> String {
 }
 
 /// Returns each node's value of a setting: from its flags, else from its configuration file.
-fn running_values(local: &LocalTestCluster, name: &str) -> Vec<String> {
+pub(super) fn running_values(local: &LocalTestCluster, name: &str) -> Vec<String> {
     let value_of = |pid: u32| {
         let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("a process of this test");
         let flag = |flag: &str| line.split('\0').skip_while(|word| *word != flag).nth(1).map(str::to_owned);
@@ -33,7 +33,7 @@ fn running_values(local: &LocalTestCluster, name: &str) -> Vec<String> {
     local.pids().into_values().map(value_of).collect()
 }
 
-fn restarted_since(local: &LocalTestCluster, before: &BTreeMap<String, u32>) -> Vec<String> {
+pub(super) fn restarted_since(local: &LocalTestCluster, before: &BTreeMap<String, u32>) -> Vec<String> {
     local.pids().into_iter().filter(|(node, pid)| before.get(node) != Some(pid)).map(|(node, _)| node).collect()
 }
 

@@ -29,6 +29,7 @@ mod page;
 mod pasted_commands;
 mod reclaim;
 mod recover;
+mod recovery;
 mod remote_context;
 mod resize;
 mod rolling;
@@ -44,5 +45,6 @@ mod terraform_state;
 mod token_expiry;
 mod unused_input;
 mod verify;
+mod walk;
 
 pub(crate) use local::{LocalTestCluster, free_ports};

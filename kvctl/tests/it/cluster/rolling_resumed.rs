@@ -55,7 +55,12 @@ fn assert_unfinished_roll_is_shown(local: &LocalTestCluster) {
         let report = local.json(0, command);
         assert!(report["unfinished_roll"]["left"].as_array().is_some_and(|left| !left.is_empty()), "{report}");
     }
-    assert!(local.exits(13, "node stop c1").contains("is unfinished"));
+    for command in ["node stop c1", "node stop c1 --dry-run"] {
+        assert!(local.exits(13, command).contains("is unfinished"));
+    }
+    for command in ["cluster plan", "cluster down --dry-run", "certs renew --dry-run"] {
+        assert!(local.run(command).stderr.contains("rolling-restart --resume"), "{command}");
+    }
 }
 
 #[test]

@@ -139,7 +139,7 @@ const COMMANDS: ImportRules = &[("mod", &["*"]), ("properties", &["*"]), ("*", &
 
 /// The modules of `cluster` below the providers' directories.
 const SHARED: &[&str] =
-    &["aws_target", "health", "layout", "lifecycle", "logs", "options", "request", "ring", "spec_file"];
+    &["aws_target", "health", "layout", "lifecycle", "logs", "options", "request", "ring", "spec_file", "unfinished"];
 
 /// `local`, `hosts` and `aws` fall under `*`, so they import neither each other nor `dispatch`.
 const CLUSTER: ImportRules = &[

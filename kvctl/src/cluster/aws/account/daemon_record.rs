@@ -13,17 +13,17 @@ use infra::user_data;
 use infra::user_data::scripts::JobDigests;
 use serde::{Deserialize, Serialize};
 
-use super::repair_record::RepairRecord;
 use super::state_dir::{DAEMON_FILE, load_json, save_json};
 use crate::cluster::aws_target::{AwsTarget, MAX_SETTINGS_BYTES, NODE_SETTINGS_FILE};
 use crate::cluster::lifecycle::node_settings::RecordedSettings;
+use crate::cluster::unfinished::RepairRecord;
 use crate::error::CommandError;
 use crate::provider::aws::material;
 use crate::provider::node_settings;
 use crate::rolling::change::RollChange;
 use crate::rolling::settings::NodeSettings;
 use crate::session::Session;
-use crate::state::{self, read_bounded};
+use crate::state::{self, ClusterDir, read_bounded};
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct DaemonRecord {
@@ -40,12 +40,15 @@ pub(super) struct DaemonRecord {
     has_declared_settings: bool,
     /// Whether no daemon has started yet. It is in this file because 0.4.0 refuses a state with any further file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_first_start: bool,
+    pub(super) is_first_start: bool,
     /// The id of each node's data volume, which is here for the same reason. Releases up to 0.6.0 may drop it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) volumes: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "RepairRecord::is_empty")]
-    repairs: RepairRecord,
+    pub(super) repairs: RepairRecord,
+    /// The fields of a later release, which another operator may use.
+    #[serde(flatten)]
+    unknown: serde_json::Map<String, serde_json::Value>,
 }
 
 /// The nodes that have received the latest binary or settings, possibly in several rolls.
@@ -70,9 +73,10 @@ pub(super) fn load(target: &AwsTarget) -> Result<DaemonRecord, CommandError> {
     Ok(load_json(&target.dir, DAEMON_FILE)?.unwrap_or_default())
 }
 
-/// Whether the cluster's first `up` is unfinished.
-pub(crate) fn is_first_start(target: &AwsTarget) -> Result<bool, CommandError> {
-    Ok(load(target)?.is_first_start)
+/// Like [`load`], but returns `None` for a file that exists and cannot be read.
+pub(super) fn load_if_readable(dir: &ClusterDir) -> Option<DaemonRecord> {
+    let is_absent = !dir.root().join(DAEMON_FILE).exists();
+    load_json(dir, DAEMON_FILE).ok()?.or_else(|| is_absent.then(DaemonRecord::default))
 }
 
 pub(crate) fn record_first_start(target: &AwsTarget, is_first_start: bool) -> Result<(), CommandError> {
@@ -87,10 +91,6 @@ pub(crate) fn record_first_start(target: &AwsTarget, is_first_start: bool) -> Re
         save_settings(target, settings)?;
     }
     save_json(&target.dir, DAEMON_FILE, &DaemonRecord { is_first_start, ..record })
-}
-
-pub(crate) fn recorded_repairs(target: &AwsTarget) -> Result<RepairRecord, CommandError> {
-    Ok(load(target)?.repairs)
 }
 
 pub(crate) fn record_repairs(target: &AwsTarget, repairs: RepairRecord) -> Result<(), CommandError> {

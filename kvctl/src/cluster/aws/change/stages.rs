@@ -12,7 +12,7 @@ use infra::topology::NodeName;
 use super::{NodeChange, StageEngine, StageScope, StagesOutcome, ring, save_transition};
 use crate::cluster::aws::account::connection::AwsTarget;
 use crate::cluster::aws::account::failure::DURING_UP;
-use crate::cluster::aws::nodes::boot::{BootMonitor, FIRST_BOOT_TIMEOUT, NodeWait};
+use crate::cluster::aws::nodes::boot::{BootMonitor, FIRST_BOOT_TIMEOUT, NodeWait, stopped_error};
 use crate::cluster::aws::nodes::replace;
 use crate::cluster::aws::nodes::roll_driver::find_instances;
 use crate::cluster::aws::state::AwsCommand;
@@ -246,6 +246,12 @@ impl NodeChange<'_> {
         engine: &impl StageEngine,
         boots: &BootMonitor<'_>,
     ) -> Result<(), CommandError> {
+        let mut stopped = Box::pin(boots.find_stopped()).await?;
+        stopped.retain(|node| nodes.contains(node));
+        if !stopped.is_empty() {
+            return Err(stopped_error(&stopped));
+        }
+
         let wait = NodeWait {
             task: Some(self.session.ui.progress().task("nodes")),
             timeout: engine.timeout().min(FIRST_BOOT_TIMEOUT),

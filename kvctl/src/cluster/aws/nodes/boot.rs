@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use infra::observed::{ObservedCluster, ObservedResource, ResourceStatus};
-use infra::plan::Plan;
+use infra::plan::{Plan, PlanStep, StepAction};
 use infra::resource::{Kind, Reference, Spec};
 use infra::topology::NodeName;
 use infra::user_data::boot::{BootFailure, BootState};
@@ -20,6 +20,7 @@ use crate::cluster::aws::account::failure::{self, DURING_UP};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::instances::{self, InstanceList};
+use crate::rolling::reason::format_nodes;
 use crate::session::Session;
 use crate::ui::progress::ProgressTask;
 
@@ -42,6 +43,8 @@ pub(crate) struct BootMonitor<'a> {
     preexisting: BTreeSet<String>,
     /// Instances that are neither read nor awaited.
     ignored: BTreeSet<String>,
+    /// Instances that were running before this command, and that no load balancer found healthy.
+    doubtful: BTreeSet<String>,
 }
 
 /// Nodes whose first boot had failed before this command.
@@ -64,9 +67,13 @@ impl<'a> BootMonitor<'a> {
     ) -> Self {
         // An instance that the load balancer finds healthy has completed its boot, so its log need not be read.
         let healthy = balancer_targets(before).filter(|(_, found)| found.condition == ResourceStatus::Ready);
-        let completed = Mutex::new(healthy.map(|(instance, _)| instance.to_owned()).collect());
+        let healthy: BTreeSet<String> = healthy.map(|(instance, _)| instance.to_owned()).collect();
         let preexisting = before.of(Kind::Instance).map(|found| found.id.clone()).collect();
-        Self { session, target, connected, completed, preexisting, ignored: BTreeSet::new() }
+        let running =
+            before.of(Kind::Instance).filter(|found| matches!(&found.spec, Spec::Instance(spec) if spec.running));
+        let doubtful = running.map(|found| found.id.clone()).filter(|id| !healthy.contains(id)).collect();
+        let completed = Mutex::new(healthy);
+        Self { session, target, connected, completed, preexisting, ignored: BTreeSet::new(), doubtful }
     }
 
     /// Ignores the instances and targets in `before` that belong to none of `nodes`.
@@ -132,6 +139,35 @@ impl<'a> BootMonitor<'a> {
             self.session.ui.note(format!("repeats  {}\n         {action}", failure_headline(node, failure)));
         }
         FailedBoots(failed)
+    }
+
+    /// Whether a node that has booted may be unready or stopped. Call [`Self::find_failed`] first, which reads the boots.
+    pub(crate) fn may_have_unready_nodes(&self) -> bool {
+        !self.doubtful.is_disjoint(&self.completed.lock())
+    }
+
+    /// Returns the nodes whose kvnode was stopped after a completed boot. Nothing starts those, so no wait would end.
+    ///
+    /// # Errors
+    /// The instances cannot be read.
+    pub(crate) async fn find_stopped(&self) -> Result<Vec<NodeName>, CommandError> {
+        if !self.may_have_unready_nodes() {
+            return Ok(Vec::new());
+        }
+
+        // The instances are read again, because this command may have replaced some.
+        let instances = self.instances(&self.observe(&[Kind::Instance]).await?);
+        let has_booted = |id: &str| self.doubtful.contains(id) && self.completed.lock().contains(id);
+        let names = self.target.network.nodes().iter().map(|node| node.name.clone());
+        let candidates: Vec<NodeName> = names.filter(|node| instances.id(node).is_some_and(has_booted)).collect();
+        Ok(instances.find_stopped(&candidates).await)
+    }
+
+    pub(crate) async fn warn_of_stopped(&self) -> Result<(), CommandError> {
+        for node in self.find_stopped().await? {
+            self.session.ui.warn(format!("warning: {node} stays stopped; to start it: kvctl node start {node}"));
+        }
+        Ok(())
     }
 
     /// Starts the failed boots again.
@@ -203,6 +239,15 @@ impl<'a> BootMonitor<'a> {
     /// # Errors
     /// A boot failed, `time_left` ran out, or the operator interrupted the wait.
     pub(crate) async fn await_nodes(&self, time_left: Duration) -> Result<(), CommandError> {
+        self.await_nodes_except(time_left, &self.ignored).await
+    }
+
+    /// Like [`Self::await_nodes`], for a cluster with stopped nodes, whose other old nodes may lack a quorum.
+    pub(crate) async fn await_new_nodes(&self, time_left: Duration) -> Result<(), CommandError> {
+        self.await_nodes_except(time_left, &self.preexisting).await
+    }
+
+    async fn await_nodes_except(&self, time_left: Duration, targets: &BTreeSet<String>) -> Result<(), CommandError> {
         let test_speedup = self.session.settings.aws.haste;
         let wait = NodeWait {
             task: None,
@@ -211,17 +256,17 @@ impl<'a> BootMonitor<'a> {
             done_text: "serve",
             timeout_prefix: "not all nodes are serving yet: ",
         };
-        wait.run(self.session, async || self.wait_reason().await).await
+        wait.run(self.session, async || self.wait_reason(targets).await).await
     }
 
     /// Describes the first reason that a node is not serving yet. Returns `None` if all nodes serve, and an error
     /// if a boot has failed.
-    async fn wait_reason(&self) -> Result<Option<String>, CommandError> {
+    async fn wait_reason(&self, ignored_targets: &BTreeSet<String>) -> Result<Option<String>, CommandError> {
         let has_balancer = self.target.network.has_load_balancer();
         let kinds = if has_balancer { &[Kind::Instance, Kind::TargetRegistration][..] } else { &[Kind::Instance] };
         let observed = self.observe(kinds).await?;
         let unhealthy = balancer_targets(&observed).find_map(|(instance, found)| match &found.condition {
-            ResourceStatus::Pending { state } if !self.ignored.contains(instance) => {
+            ResourceStatus::Pending { state } if !ignored_targets.contains(instance) => {
                 Some(format!("target {instance} is {state}"))
             }
             _ => None,
@@ -298,6 +343,20 @@ pub(crate) fn balancer_targets(observed: &ObservedCluster) -> impl Iterator<Item
         },
         _ => None,
     })
+}
+
+/// Returns the node that a step registers with the load balancer, or whose target it awaits.
+pub(crate) fn target_node(step: &PlanStep) -> Option<NodeName> {
+    let (StepAction::Create { resource } | StepAction::Await { resource, .. }) = &step.action else { return None };
+    let Spec::TargetRegistration(target) = &resource.spec else { return None };
+    target.instance.key()?.role.parse().ok()
+}
+
+/// Returns the error of an `up` that would wait for `stopped` nodes. Its exit code is that of the avoided timeout.
+pub(crate) fn stopped_error(stopped: &[NodeName]) -> CommandError {
+    let message = format!("kvnode is stopped on {}, and up leaves it so", format_nodes(stopped));
+    let hints = stopped.iter().map(|node| format!("to start {node}: kvctl node start {node}"));
+    hints.fold(CommandError::new(Exit::TimedOut, message), CommandError::hint).hint("then repeat this command")
 }
 
 fn failures(boots: BTreeMap<NodeName, BootState>) -> BTreeMap<NodeName, BootFailure> {

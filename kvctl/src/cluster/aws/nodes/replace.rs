@@ -11,6 +11,7 @@ use infra::topology::NodeName;
 
 use super::roll_driver;
 use crate::cluster::aws::account::connection::AwsTarget;
+use crate::cluster::unfinished::{Admission, Operation, REPLACEMENT_ID_PREFIX, RollKind, Unfinished, admit};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::roll::AwsRollDriver;
@@ -22,27 +23,20 @@ use crate::rolling::limits::RollLimits;
 use crate::rolling::machine::RollMachine;
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::order;
-use crate::runner::rolling::journal_file::REPLACEMENT_ID_PREFIX;
-use crate::runner::rolling::{drive, journal_file, output, unfinished_error};
+use crate::runner::rolling::{drive, journal_file, output};
 use crate::session::{Interruption, Session};
 use crate::state::ClusterDir;
 
 /// The hint for resuming a replacement.
-pub(crate) const RESUME_HINT: &str = "to continue: kvctl cluster up";
-
-/// Whether the journal belongs to an instance replacement by `cluster up`.
-pub(crate) fn is_replacement(journal: &RollJournal) -> bool {
-    journal.id.starts_with(REPLACEMENT_ID_PREFIX)
-}
+const RESUME_HINT: &str = "to continue: kvctl cluster up";
 
 /// Returns the current batch of an unfinished replacement roll, or `None` if there is no such roll.
 ///
 /// # Errors
 /// The journal cannot be read.
 pub(crate) fn nodes_in_progress(dir: &ClusterDir) -> Result<Option<Vec<NodeName>>, CommandError> {
-    Ok(journal_file::load(dir)?
-        .filter(is_replacement)
-        .map(|journal| journal.batch.iter().flat_map(RestartBatch::names).collect()))
+    let replacement = Unfinished::load(dir).roll.transpose()?.filter(|roll| roll.kind == RollKind::Replacement);
+    Ok(replacement.map(|roll| roll.journal.batch.iter().flat_map(RestartBatch::names).collect()))
 }
 
 /// Deletes the journal of a replacement roll, for example after its instances were replaced in another way.
@@ -107,8 +101,8 @@ pub(crate) async fn run(
 
 /// Returns the journal of an interrupted replacement, or an empty one. Fails if another kind of roll is unfinished.
 fn resume_or_start_journal(target: &AwsTarget) -> Result<RollJournal, CommandError> {
-    if let Some(journal) = journal_file::load(&target.dir)? {
-        return if is_replacement(&journal) { Ok(journal) } else { Err(unfinished_error(&journal)) };
+    if let Admission::Resume(journal) = admit(Operation::ReplaceInstances, &Unfinished::load(&target.dir))? {
+        return Ok(journal.clone());
     }
 
     let id = format!("{REPLACEMENT_ID_PREFIX}{}", journal_file::new_id()?);

@@ -3,6 +3,7 @@
 //! `access` decides which tunnels a command needs.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -231,6 +232,12 @@ pub(crate) async fn tunnel_to_nodes(
     Ok(open(&starter, &starter.find_instances().await?, nodes, target.network.ports().api).await)
 }
 
+pub(crate) struct ResponsiveNodes {
+    pub(crate) tunnels: SsmTunnels,
+    /// All nodes whose instances run, with or without a tunnel.
+    pub(crate) running: BTreeSet<NodeName>,
+}
+
 /// Opens tunnels to the instances whose agents respond at once. None if the cluster has no instance.
 ///
 /// # Errors
@@ -238,7 +245,7 @@ pub(crate) async fn tunnel_to_nodes(
 pub(crate) async fn tunnel_to_responsive_nodes(
     session: &Session,
     target: &AwsTarget,
-) -> Result<Option<SsmTunnels>, CommandError> {
+) -> Result<Option<ResponsiveNodes>, CommandError> {
     let starter = SessionStarter::connect(session, target).await?;
     let instances = starter.find_instances().await?.without_agent_wait();
     if instances.is_empty() {
@@ -246,7 +253,8 @@ pub(crate) async fn tunnel_to_responsive_nodes(
     }
     // Any node can report on the whole cluster, but its zone may be cut off. So one node of each zone is tried.
     let zone_count = target.network.draft().zones.len().max(1);
-    open_first_responding_group(&starter, &instances, target, zone_count).await.map(Some)
+    let tunnels = open_first_responding_group(&starter, &instances, target, zone_count).await?;
+    Ok(Some(ResponsiveNodes { tunnels, running: instances.running }))
 }
 
 /// Opens tunnels to `port` of all `nodes` at once. Also returns the nodes that could not be reached.

@@ -14,8 +14,8 @@ use serde::Serialize;
 use super::observe;
 use super::progress::pluralize_kind;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
-use crate::cluster::aws::account::daemon_record;
 use crate::cluster::aws::account::failure::DURING_UP;
+use crate::cluster::aws::account::markers::load_unfinished;
 use crate::cluster::aws::account::volumes::describe_unproven;
 use crate::cluster::aws::state::{self, AwsCommand, Transaction};
 
@@ -100,7 +100,7 @@ pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &Aw
     let Some(mut text) = Box::pin(describe_running(target, connected)).await else { return };
 
     // `down` is suggested only for a cluster that is known never to have served.
-    if daemon_record::is_first_start(target).unwrap_or_default() {
+    if load_unfinished(&target.dir).is_first_start {
         let unprotect = if target.network.is_protected() { "kvctl cluster unprotect, then " } else { "" };
         text.push_str(&format!("\n         to give up and remove them: {unprotect}kvctl cluster down"));
     }

@@ -10,6 +10,7 @@ use infra::resource::{Bucket, Kind};
 use super::backups;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::daemon_record;
+use crate::cluster::aws::account::markers::load_unfinished;
 use crate::cluster::aws::state;
 use crate::cluster::lifecycle::lost_data::LostData;
 use crate::error::CommandError;
@@ -36,7 +37,7 @@ pub(crate) fn is_lost(target: &AwsTarget, observed: &ObservedCluster) -> Result<
     Ok(!has_data
         && observed.unseen.is_empty()
         && has_trace(target, observed)?
-        && !daemon_record::is_first_start(target)?)
+        && !load_unfinished(&target.dir).is_first_start)
 }
 
 /// Marks a new cluster until [`daemon_record::record_first_start`] ends that. Call this before the state is first published.

@@ -4,15 +4,18 @@
 //! machine that cannot open a tunnel learns nothing about the nodes, which is not the same as nodes that do not
 //! respond.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use infra::topology::NodeName;
 use kvnode_api::types::{ConditionKind, HealthDocument};
 use kvnode_runtime::clock;
 
 use super::service::{ServiceEstimate, ServiceLevel, is_absent};
 use crate::cluster::aws::account::connection::{AwsTarget, resolve};
 use crate::cluster::aws::account::failure::CommandStage;
-use crate::cluster::aws::nodes::sessions;
+use crate::cluster::aws::account::markers::load_unfinished;
+use crate::cluster::aws::nodes::sessions::{self, ResponsiveNodes};
 use crate::cluster::aws::resources::observe;
 use crate::cluster::aws::safeguards::backups::{self, KeyPresence};
 use crate::cluster::aws::safeguards::lost_data;
@@ -20,54 +23,68 @@ use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::status::ClusterAssessment;
 use crate::cluster::health::{self, health_checks, token_expiry};
 use crate::cluster::request::ClusterRequest;
+use crate::cluster::unfinished::{Operation, admit};
 use crate::error::CommandError;
-use crate::provider::local::observe::NodeClients;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 
 /// How long a node may take to respond through a tunnel.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Fetches the nodes' health assessment. Returns `None` if the cluster has no instance.
+/// Fetches the nodes' health assessment. Returns `None` if the cluster has no instance. `is_intact` holds for a node unless
+/// AWS shows a fault of its instance or volume.
 ///
 /// # Errors
 /// The nodes cannot be queried from this machine.
-pub(crate) async fn assess(session: &Session, target: &AwsTarget) -> Result<Option<ClusterAssessment>, CommandError> {
-    let Some(tunnels) = sessions::tunnel_to_responsive_nodes(session, target).await? else { return Ok(None) };
-    assess_with_clients(&tunnels.clients(&target.dir, REQUEST_TIMEOUT)?, target).await.map(Some)
+pub(super) async fn assess(
+    session: &Session,
+    target: &AwsTarget,
+    is_intact: impl Fn(&NodeName) -> bool,
+) -> Result<Option<ClusterAssessment>, CommandError> {
+    let Some(mut nodes) = sessions::tunnel_to_responsive_nodes(session, target).await? else { return Ok(None) };
+    nodes.running.retain(is_intact);
+    assess_through(&nodes, target).await.map(Some)
 }
 
 /// Asks the nodes for their health. Only a refused token is an error; any other failure is part of the assessment.
-async fn assess_with_clients(clients: &NodeClients, target: &AwsTarget) -> Result<ClusterAssessment, CommandError> {
+async fn assess_through(nodes: &ResponsiveNodes, target: &AwsTarget) -> Result<ClusterAssessment, CommandError> {
+    let clients = nodes.tunnels.clients(&target.dir, REQUEST_TIMEOUT)?;
     let mut survey = match health::survey_nodes(clients.all().map(|(_, client)| client.clone()).collect()).await {
         // A node that refuses this machine's token says nothing about its health.
         Err(error) if error.problem().is_some_and(|it| matches!(it.status, 401 | 403)) => return Err(error.into()),
         survey => survey,
     };
-    if let Ok(survey) = &mut survey {
-        advise_restarts(&mut survey.health);
+
+    // `cluster up` is the remedy for an instance that does not run, and for any node during a replacement.
+    let unfinished = load_unfinished(&target.dir);
+    let mut down = Vec::new();
+    if let Ok(survey) = &mut survey
+        && admit(Operation::StartNode, &unfinished).is_ok()
+    {
+        down = advise_restarts(&mut survey.health, &nodes.running);
     }
+
     let zones = target.network.nodes().iter().map(|node| node.zone.as_str()).collect();
     let assessment = ClusterAssessment::from_layout(target.name.as_str(), survey, &zones).await;
-    Ok(assessment.with_certificates(&target.dir, &CertificatePlan::of_network(&target.network)))
+    let assessment = assessment.with_certificates(&target.dir, &CertificatePlan::of_network(&target.network));
+    Ok(assessment.with_remedies(unfinished, |node| down.contains(node)))
 }
 
-/// Advises a rolling restart of failed nodes. In AWS, `cluster up` does not start the daemon on a running instance.
-fn advise_restarts(health: &mut HealthDocument) {
-    for condition in &mut health.conditions {
-        let is_node_failure = matches!(
-            condition.kind,
-            ConditionKind::NodeDown | ConditionKind::NodeUnreachable | ConditionKind::StoreFailing
-        );
-        if is_node_failure
-            && let Some(node) = &condition.node
-            && !condition.advice.commands.is_empty()
-        {
-            // Advice is printed as "action: command", so the command completes this sentence.
-            condition.advice.action.push_str("; if its instance is stopped or gone: kvctl cluster up; otherwise");
-            condition.advice.commands = vec![format!("kvctl rolling-restart --node {node}")];
+/// Advises a restart of the failed nodes on `running` instances, where `cluster up` does not start the daemon. Returns
+/// those that are down, which need only a start.
+fn advise_restarts(health: &mut HealthDocument, running: &BTreeSet<NodeName>) -> Vec<NodeName> {
+    let mut down = Vec::new();
+    for condition in health.conditions.iter_mut().filter(|condition| !condition.advice.commands.is_empty()) {
+        let Some(node) = running.iter().find(|node| condition.node.as_deref() == Some(node.as_str())) else { continue };
+        match condition.kind {
+            ConditionKind::NodeDown => down.push(node.clone()),
+            ConditionKind::NodeUnreachable | ConditionKind::StoreFailing => {
+                condition.advice.commands = vec![format!("kvctl rolling-restart --node {node}")];
+            }
+            _ => {}
         }
     }
+    down
 }
 
 /// The checks of `kvctl doctor` for one cluster. There are none for a cluster that was taken down with its data kept.
@@ -77,19 +94,24 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
         Err(error) => return vec![unknown_health(&error)],
     };
 
+    let mut unfinished = load_unfinished(&target.dir);
     let node_checks = Box::pin(check_nodes(session, &target, check_data)).await;
     let (mut checks, health) = match node_checks {
         Ok(Some(from_nodes)) => from_nodes,
         // The cluster has no instance or its nodes cannot be asked, so the resources in AWS are graded instead.
         not_asked => match Box::pin(check_resources(session, &target, not_asked.err())).await {
             Ok(Some(check)) => (vec![check], None),
-            Ok(None) => return Vec::new(),
-            Err(error) => return vec![unknown_health(&error)],
+            Ok(None) => {
+                unfinished.repairs.is_down = false;
+                return unfinished.doctor_checks();
+            }
+            Err(error) => return [vec![unknown_health(&error)], unfinished.doctor_checks()].concat(),
         },
     };
     checks.extend(token_expiry::doctor_checks(&target.dir));
 
     replace_backup_check(session, &target, health.as_ref(), &mut checks).await;
+    checks.extend(unfinished.doctor_checks());
     checks
 }
 
@@ -120,8 +142,8 @@ async fn check_nodes(
     check_data: DataCheck,
 ) -> Result<Option<(Vec<DoctorCheck>, Option<HealthDocument>)>, CommandError> {
     // The checks read keys, so the tunnels must stay open.
-    let Some(tunnels) = sessions::tunnel_to_responsive_nodes(session, target).await? else { return Ok(None) };
-    let assessment = assess_with_clients(&tunnels.clients(&target.dir, REQUEST_TIMEOUT)?, target).await?;
+    let Some(nodes) = sessions::tunnel_to_responsive_nodes(session, target).await? else { return Ok(None) };
+    let assessment = assess_through(&nodes, target).await?;
     Ok(Some((health_checks::doctor_checks(&assessment, check_data).await, assessment.evaluation.health)))
 }
 

@@ -4,6 +4,7 @@
 //! has the checks of `doctor`.
 
 pub(super) mod health;
+mod next_steps;
 pub(super) mod report;
 mod resources;
 pub(super) mod service;

@@ -9,14 +9,16 @@ use std::collections::BTreeMap;
 use infra::observed::{ObservedCluster, ResourceStatus};
 use infra::plan::{Blocker, Plan, ResourceDifference, StepAction};
 use infra::resource::{Kind, Spec};
+use infra::topology::NodeName;
 use kvnode_api::types::Severity;
 use serde::Serialize;
 
-use super::health;
 use super::resources::{ClusterIds, difference_lines, render_row};
 use super::service::{ServiceEstimate, ServiceLevel, existing_kinds, is_absent};
+use super::{health, next_steps};
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::CommandStage;
+use crate::cluster::aws::account::markers::load_unfinished;
 use crate::cluster::aws::nodes::maintenance::{MaintenanceNotice, MaintenanceReport};
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
 use crate::cluster::aws::resources::overview::print_result;
@@ -25,9 +27,9 @@ use crate::cluster::aws::safeguards::{alerts, lost_data};
 use crate::cluster::health::certificates;
 use crate::cluster::health::status::{self, ClusterAssessment, HealthDetails};
 use crate::cluster::health::verdict::StatusVerdict;
+use crate::cluster::unfinished::UnfinishedReport;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::runner::rolling::journal_file::{self, UnfinishedRoll};
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::ui::table::draw_table;
@@ -57,8 +59,11 @@ struct AwsStatusReport<'a> {
     nodes_not_asked: Option<&'a str>,
     #[serde(flatten)]
     details: Option<HealthDetails<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    unfinished_roll: Option<UnfinishedRoll>,
+    #[serde(flatten)]
+    unfinished: UnfinishedReport,
+    /// The commands to run next, apart from those in the nodes' conditions.
+    #[serde(skip)]
+    next_steps: Vec<String>,
     nodes: &'a [status::NodeStatusRow],
 }
 
@@ -130,8 +135,14 @@ struct AwsStatus {
 
 impl AwsStatus {
     /// Adds the nodes' assessment, or else what AWS shows about them, to the verdict on the resources.
-    async fn add_service(&mut self, session: &Session, target: &AwsTarget, observed: &ObservedCluster) {
-        match Box::pin(health::assess(session, target)).await {
+    async fn add_service(
+        &mut self,
+        session: &Session,
+        target: &AwsTarget,
+        observed: &ObservedCluster,
+        is_intact: impl Fn(&NodeName) -> bool,
+    ) {
+        match Box::pin(health::assess(session, target, is_intact)).await {
             Ok(nodes) => self.nodes = nodes,
             Err(error) => self.nodes_not_asked = Some(error.message().to_owned()),
         }
@@ -201,8 +212,13 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     let maintenance = read_maintenance(target, &connected, observed).await;
 
     let mut status = status_of_resources(target, &rows, &observation, &maintenance)?;
-    if !is_absent(observed) {
-        status.add_service(session, target, observed).await;
+    let mut unfinished = load_unfinished(&target.dir);
+    let is_intact = |node: &NodeName| observed.can_serve(node) && !maintenance.is_broken(node);
+    if is_absent(observed) {
+        // The mark outlasts a complete `down`.
+        unfinished.repairs.is_down = false;
+    } else {
+        status.add_service(session, target, observed, is_intact).await;
     }
 
     let nodes = status.nodes.as_ref();
@@ -221,7 +237,8 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
         calls: observation.calls,
         nodes_not_asked: status.nodes_not_asked.as_deref(),
         details: nodes.and_then(ClusterAssessment::details),
-        unfinished_roll: journal_file::find_unfinished(&target.dir),
+        unfinished: unfinished.report(),
+        next_steps: next_steps::advise(&target.network, &observation, nodes, &unfinished, is_intact),
         nodes: nodes.map(|nodes| &nodes.rows[..]).unwrap_or_default(),
     };
     print_result(session, &document, |ui| {
@@ -229,8 +246,8 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
         print_details(session, &document, nodes)
     })?;
 
-    nodes.iter().for_each(|nodes| nodes.print_warnings(session));
-    document.unfinished_roll.iter().for_each(|roll| session.ui.warn(roll.warning()));
+    nodes.iter().for_each(|nodes| nodes.warn_of_single_copy(session));
+    unfinished.warn(session);
     Ok(status.verdict.exit)
 }
 
@@ -334,11 +351,7 @@ fn print_closing_notes(session: &Session, report: &AwsStatusReport<'_>) {
     if let Some(why) = report.nodes_not_asked {
         ui.note(format!("the nodes were not asked: {why}"));
     }
-    if report.verdict == AwsVerdict::ABSENT.word {
-        ui.note("to create the cluster: kvctl cluster up");
-    } else if !report.differences.is_empty() {
-        ui.note("to see the effect: kvctl verify; to repair it: kvctl cluster up");
-    }
+    report.next_steps.iter().for_each(|step| ui.note(step));
 }
 
 fn print_kinds(session: &Session, rows: &[ResourceKindRow]) -> Result<(), CommandError> {

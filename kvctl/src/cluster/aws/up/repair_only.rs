@@ -14,22 +14,22 @@ use infra::topology::NodeName;
 use super::repair_report::RepairReport;
 use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::account::failure::{self, CommandStage};
-use crate::cluster::aws::account::repair_record::RepairRecord;
+use crate::cluster::aws::account::markers::load_unfinished;
 use crate::cluster::aws::account::{daemon_record, volumes};
 use crate::cluster::aws::change;
 use crate::cluster::aws::engine::terraform;
 use crate::cluster::aws::nodes::boot::{BootMonitor, FIRST_BOOT_TIMEOUT};
-use crate::cluster::aws::nodes::{credentials, replace, roll_driver};
+use crate::cluster::aws::nodes::{credentials, roll_driver};
 use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
 use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::options::UpOptions;
+use crate::cluster::unfinished::{Operation, RepairRecord, Unfinished, admit};
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::rolling::change::RollChange;
 use crate::rolling::driver::{RollAction, RollDriver};
-use crate::runner::rolling::{journal_file, unfinished_error};
 
 const COMMAND: &str = "kvctl cluster up --repair-only";
 pub(super) const DURING_REPAIR: CommandStage = CommandStage::Changed(COMMAND);
@@ -45,15 +45,15 @@ pub(super) struct Repairer<'a> {
 pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &UpOptions) -> Result<Exit, CommandError> {
     let AwsCommand { session, target, .. } = command;
     let _lock = target.dir.lock()?;
-    let record = daemon_record::recorded_repairs(target)?;
-    if record.is_down {
-        return Err(refusal(&format!("`cluster down` has been run on {}", target.name)));
-    }
+    // Only the resources show whether a recorded change of nodes has any work left.
+    let mut unfinished = Unfinished { has_node_change: false, ..load_unfinished(&target.dir) };
+    admit(Operation::Repair, &unfinished)?;
 
     let connected = &AwsConnection { engine, ..target.connect_with_recorded_programs(session).await? };
     let repairer = Repairer { command, connected, options };
     let mut current = repairer.observe(CommandStage::Untouched).await?;
-    repairer.refuse_unfinished_change(&current.observed)?;
+    unfinished.has_node_change = change::is_unfinished(target, &current.observed)?;
+    admit(Operation::Repair, &unfinished)?;
 
     // A new instance cannot start with an expired certificate, so the renewal comes first.
     let mut repairs = repairer.decide(&current.observed, BTreeSet::new()).await?;
@@ -72,7 +72,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
         credentials::resume_pending(command, connected).await?;
     }
 
-    if options.replacements.refresh_image || record.is_refreshing {
+    if options.replacements.refresh_image || unfinished.repairs.is_refreshing {
         Box::pin(repairer.refresh_image(&current, &mut report)).await?;
     }
 
@@ -86,27 +86,11 @@ pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
     report.print(session)
 }
 
-pub(crate) fn refusal(reason: &str) -> CommandError {
-    CommandError::new(Exit::Refused, format!("{reason}, so it is not repaired"))
-        .hint("nothing was changed; repairs resume once this has succeeded: kvctl cluster up")
-}
-
 impl Repairer<'_> {
     pub(super) async fn observe(&self, stage: CommandStage) -> Result<ObservedPlan, CommandError> {
         let current = observe::plan(self.command.target, self.connected, stage).await?;
         failure::refuse_blocked(&current.plan, self.connected.engine, stage)?;
         Ok(current)
-    }
-
-    fn refuse_unfinished_change(&self, observed: &ObservedCluster) -> Result<(), CommandError> {
-        let target = self.command.target;
-        if daemon_record::is_first_start(target)? || change::is_unfinished(target, observed)? {
-            return Err(refusal(&format!("a `cluster up` of {} is unfinished", target.name)));
-        }
-        match journal_file::load(&target.dir)? {
-            Some(journal) if !replace::is_replacement(&journal) => Err(unfinished_error(&journal)),
-            _ => Ok(()),
-        }
     }
 
     /// Decides the repairs, and the replacement of the instances whose ids are in `outdated`.
@@ -120,7 +104,7 @@ impl Repairer<'_> {
         let facts = RepairFacts {
             retired: retired.map_err(|failure| failure::from_call(&failure, &target.network, DURING_REPAIR))?,
             outdated,
-            unfinished: daemon_record::recorded_repairs(target)?.unfinished,
+            unfinished: load_unfinished(&target.dir).repairs.unfinished,
             volumes: volumes::recorded(target)?,
         };
         Ok(NodeRepairs::decide(&self.connected.managed_resources(), observed, &facts))
@@ -129,7 +113,7 @@ impl Repairer<'_> {
     /// Applies `change` to the record, and publishes it under the lock if that makes a difference.
     pub(super) async fn update_record(&self, change: impl FnOnce(&mut RepairRecord)) -> Result<(), CommandError> {
         let AwsCommand { target, transaction, .. } = self.command;
-        let before = daemon_record::recorded_repairs(target)?;
+        let before = load_unfinished(&target.dir).repairs;
         let mut record = before.clone();
         change(&mut record);
         if record == before {

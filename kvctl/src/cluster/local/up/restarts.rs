@@ -3,8 +3,6 @@
 //! Nodes that do not serve go first. A serving node restarts only while all others serve. A restart may change a node's
 //! port, so the context is updated after each one.
 
-use std::time::Duration;
-
 use infra::processes::ProcessHealth;
 use infra::topology::TopologyNode;
 use kvnode_runtime::clock;
@@ -13,18 +11,9 @@ use super::{LaunchSettings, LocalUpRun, RESTART_GRACE};
 use crate::cluster::lifecycle::save_context;
 use crate::context::Contexts;
 use crate::error::CommandError;
-use crate::exit_code::Exit;
+use crate::provider::local::bootstrap;
 use crate::provider::local::launch::{self, StartedNode};
 use crate::provider::local::observe::{self, NodeClients};
-use crate::provider::local::process::ProcessRecord;
-use crate::provider::local::{bootstrap, ports};
-
-/// Timeout for a killed process to exit. One that takes longer is blocked on a faulty device.
-const KILL_GRACE: Duration = Duration::from_secs(5);
-/// How long an exited process may still hold its ports. On a busy machine its threads exit one by one.
-const PORTS_GRACE: Duration = Duration::from_secs(10);
-/// Interval between checks that an exited process has released its ports.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl LocalUpRun<'_> {
     /// Restarts `nodes` one at a time, beginning with those that do not serve.
@@ -81,22 +70,9 @@ impl LocalUpRun<'_> {
         started: &mut Vec<StartedNode>,
     ) -> Result<(), CommandError> {
         let dir = &self.target.dir;
-        let name = node.name.as_str();
         let task = self.task(node);
         let begun = clock::monotonic_now();
-        if let Some(record) = ProcessRecord::load(&dir.process_file(&node.name))? {
-            match launch::stop(name, &record, RESTART_GRACE, |what| task.waiting(what)).await {
-                // Killing is safe, because acknowledged writes are on disk.
-                Err(launch::Error::Hangs { .. }) => launch::kill(name, &record, KILL_GRACE).await?,
-                stopped => stopped?,
-            }
-        }
-
-        let port_conflicts = await_ports_released(node).await;
-        if !port_conflicts.is_empty() {
-            return Err(CommandError::new(Exit::Partial, port_conflicts.join("\n"))
-                .hint(format!("{name} is stopped; once its ports are free: kvctl cluster up")));
-        }
+        launch::stop_for_restart(node, dir, RESTART_GRACE, |what| task.waiting(what)).await?;
 
         started.push(self.start(node, settings)?);
         // The restart may have changed the node's API port.
@@ -115,17 +91,5 @@ impl LocalUpRun<'_> {
             }
             Ok(())
         })
-    }
-}
-
-/// Waits for a stopped node's ports to be released, and describes those that stay in use.
-async fn await_ports_released(node: &TopologyNode) -> Vec<String> {
-    let deadline = clock::monotonic_now() + PORTS_GRACE;
-    loop {
-        let taken = ports::find_conflicts(ports::node_addresses(node));
-        if taken.is_empty() || clock::monotonic_now() >= deadline {
-            return taken.iter().map(ToString::to_string).collect();
-        }
-        clock::sleep(POLL_INTERVAL).await;
     }
 }

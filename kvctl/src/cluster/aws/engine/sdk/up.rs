@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use infra::plan::{Plan, PlanStep, Risk};
+use infra::plan::{Plan, PlanStep, Risk, StepAction};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
@@ -19,7 +19,7 @@ use crate::cluster::aws::account::failure::{self, CommandStage, DURING_UP, UP_CO
 use crate::cluster::aws::account::{daemon_record, volumes};
 use crate::cluster::aws::change::{StageEngine, StageScope, StagesOutcome};
 use crate::cluster::aws::engine::interface::{Engine, UpSummary};
-use crate::cluster::aws::nodes::boot::BootMonitor;
+use crate::cluster::aws::nodes::boot::{BootMonitor, target_node};
 use crate::cluster::aws::observation::PendingChange;
 use crate::cluster::aws::resources::apply::{apply_plan, apply_plan_with_wait_flag};
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
@@ -76,13 +76,20 @@ impl<'a> SdkEngine<'a> {
         let confirmed_removals: Vec<PlanStep> = plan.filtered(PlanStep::only_removes_policies).steps;
         let is_postponed = |step: &PlanStep| confirmed_removals.iter().any(|removal| removal.action == step.action);
 
+        // The target of a stopped node never becomes healthy, and without a quorum nor do the others.
+        let stopped = Box::pin(boots.find_stopped()).await?;
+        let waits_in_vain = |step: &PlanStep| {
+            let may_lack_quorum = !stopped.is_empty() && matches!(step.action, StepAction::Await { .. });
+            target_node(step).is_some_and(|node| stopped.contains(&node) || may_lack_quorum)
+        };
+
         for round in 1..=MAX_ROUNDS {
             if plan.steps.iter().any(is_postponed) {
                 plan = plan.filtered(|step| !is_postponed(step));
             }
-            self.apply_once(&plan, boots).await?;
+            self.apply_once(&plan.without(waits_in_vain), boots).await?;
             plan = observe::until_settled(self.command, &self.connected, DURING_UP).await?;
-            if plan.blockers.is_empty() && plan.steps.iter().all(is_postponed) {
+            if plan.blockers.is_empty() && plan.without(waits_in_vain).steps.iter().all(is_postponed) {
                 return Ok(plan);
             }
             failure::refuse_blocked(&plan, AwsEngine::Sdk, DURING_UP)?;

@@ -19,8 +19,9 @@ pub(crate) struct RepairRecord {
     pub(crate) unfinished: BTreeSet<NodeName>,
 }
 
+#[cfg(feature = "aws")]
 impl RepairRecord {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
