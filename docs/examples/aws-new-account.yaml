@@ -5,7 +5,8 @@
 provider: aws
 environment: trial
 region: us-east-1
-# A load balancer needs two zones.
+# A load balancer needs two zones. If the account may not create one, ask AWS Support, or use one zone, where clients
+# must reach the VPC privately: set `zones: [us-east-1a]` and `nodes_per_zone: 2`.
 zones: [us-east-1a, us-east-1b]
 replicas: 2
 accept_zone_outage: true

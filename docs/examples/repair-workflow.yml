@@ -1,13 +1,14 @@
-# Repairs a cluster in AWS every ten minutes, and patches it every month. Copy it to .github/workflows in a repository
+# Repairs a cluster in AWS every half hour, and patches it every month. Copy it to .github/workflows in a repository
 # that has the cluster.yaml, and set the values under `env`.
 #
 # Policy parts of the role: read-only operate secrets
-# They allow a root shell on the nodes, so let only this repository's default branch assume it.
+# They allow a root shell on the nodes, so give it repair-trust-policy.json, which admits only one branch.
 name: Repair kvstore
 
 on:
   schedule:
-    - cron: "3-59/10 * * * *"
+    # Each run is billed as a minute at least, and a private repository gets 2 000 free minutes a month.
+    - cron: "7,37 * * * *"
     - cron: "17 9 2 * *"
   workflow_dispatch:
 

@@ -20,6 +20,8 @@ pub use drive::{ApplyClock, ApplyOptions, apply_plan};
 pub use event::{ApplyEvent, ApplyEventKind, EventStep, StepVerb};
 pub use limits::ApplyLimits;
 pub use machine::{ApplyMachine, ApplyOutcome, CloudOperation, InvalidPlan, OperationResult, StepCommand, StepFailure};
+#[doc(hidden)]
+pub use reason::BALANCERS_FORBIDDEN;
 pub use reason::StepFailureReason;
 
 // Names of release 0.3.0.

@@ -71,6 +71,9 @@ pub enum StepFailureReason {
     },
 }
 
+/// Part of the error with which AWS refuses a load balancer in many new accounts.
+pub const BALANCERS_FORBIDDEN: &str = "does not support creating load balancers";
+
 fn format_holders(holders: &[ResourceHolder], failure: &CloudFailure) -> String {
     let named: Vec<String> = holders.iter().map(|holder| format!("{} ({})", holder.what, holder.state)).collect();
     if named.is_empty() { format!("a resource that AWS does not identify ({failure})") } else { named.join(", ") }
@@ -132,6 +135,9 @@ impl StepFailureReason {
                 format!(
                     "set `instance_type: t3.small` in cluster.yaml, or leave AWS's free plan; then run {command} again"
                 )
+            }
+            Self::Invalid { failure } if failure.message.contains(BALANCERS_FORBIDDEN) => {
+                format!("ask AWS Support to allow load balancers in this account, then run {command} again")
             }
             Self::Invalid { .. } => {
                 "correct cluster.yaml as the error describes; if the error is not about a setting, report a bug".into()

@@ -79,6 +79,24 @@ impl NodeRepairs {
         }
         Self { actions, skipped, plan: everything.filtered(|step| repaired_keys.contains(&step.key)) }
     }
+
+    /// Plans the replacement of every instance. `skipped` has the nodes that would not return if theirs were lost.
+    #[must_use]
+    pub fn rehearse(desired: &[DesiredResource], observed: &ObservedCluster, facts: RepairFacts) -> Self {
+        let instances: BTreeSet<String> = observed.of(Kind::Instance).map(|instance| instance.id.clone()).collect();
+
+        // An attachment ends with its instance, and may be all that tells a node's volume from a copy.
+        let is_instance = |reference: &Reference| matches!(reference, Reference::Id(id) if instances.contains(id));
+        let mut after_loss = observed.clone();
+        after_loss.found.retain(|found| match &found.spec {
+            Spec::Instance(_) => false,
+            Spec::VolumeAttachment(attachment) => !is_instance(&attachment.instance),
+            _ => true,
+        });
+        let skipped = Self::decide(desired, &after_loss, &facts).skipped;
+
+        Self { skipped, ..Self::decide(desired, observed, &RepairFacts { outdated: instances, ..facts }) }
+    }
 }
 
 /// Returns the node's action with the keys of the resources that it may change, or the reason to skip the node.

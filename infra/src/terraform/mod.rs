@@ -6,13 +6,14 @@
 //!
 //! To move a cluster between engines: `addresses` maps resources to Terraform addresses and import ids, `adoption`
 //! computes the steps, `takeover` checks that a plan only imports, `orphans` lists what the next plan must import, and
-//! `replacements` what it must replace. `repair_scope` limits the plans of a scheduled repair.
+//! `replacements` what it must replace. `repair_scope` and `foreign_tags` limit the plans of a scheduled repair.
 
 mod addresses;
 mod adoption;
 mod backend;
 mod changes;
 mod events;
+mod foreign_tags;
 mod lock;
 mod manual_fix;
 mod orphans;
@@ -30,6 +31,8 @@ pub use adoption::{
 pub use backend::{LOCK_SUFFIX, StateBackend};
 pub use changes::{ChangeAction, ChangesError, TerraformChanges, TerraformResourceChange};
 pub use events::{ChangeCounts, Diagnostic, DiagnosticSeverity, MAX_LINE_BYTES, TerraformEvent, TerraformPhase, parse};
+#[doc(hidden)]
+pub use foreign_tags::find_foreign_tag_keys;
 pub use lock::{LockInfo, MAX_LOCK_BYTES};
 pub use orphans::find_orphans;
 #[doc(hidden)]

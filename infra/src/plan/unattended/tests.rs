@@ -162,6 +162,12 @@ fn check(desired: &[DesiredResource], complete: &CloudModel, case: Case) {
 
     let repairs = NodeRepairs::decide(&desired, &world.observed, &facts);
 
+    if case.machine == Machine::Serving {
+        let would_return = expected_action(Case { machine: Machine::Terminated, ..case }).is_some();
+        let rehearsal = NodeRepairs::rehearse(&desired, &world.observed, facts);
+        assert_eq!(rehearsal.skipped.keys().any(|node| node.as_str() == "a1"), !would_return, "{case:?}");
+    }
+
     let expected = expected_action(case);
     let actions: Vec<_> = repairs.actions.iter().map(|(node, action)| (node.as_str(), *action)).collect();
     assert_eq!(actions, Vec::from_iter(expected.map(|action| ("a1", action))), "{case:?} {:?}", repairs.skipped);

@@ -52,8 +52,8 @@ pub use preflight::{
 };
 #[doc(hidden)]
 pub use preflight::{
-    InternetUse, TypeOffer, free_addresses, preflight_public_access, preflight_resources, preflight_services,
-    read_offers,
+    InternetUse, TypeOffer, free_addresses, preflight_boot_access, preflight_launches, preflight_public_access,
+    preflight_resources, preflight_services, read_offers,
 };
 pub use s3::objects::{BucketClient, StoredObject};
 #[doc(hidden)]

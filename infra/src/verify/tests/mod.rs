@@ -17,6 +17,7 @@ mod paths_repair;
 mod random_edits;
 mod sg_laws;
 mod traffic_matrix;
+mod unattended;
 
 use std::collections::BTreeSet;
 

@@ -18,6 +18,7 @@ pub const MIN_VERSION: &str = "1.11";
 const MIN_VERSION_PARTS: (u64, u64) = (1, 11);
 const NAME: &str = "terraform";
 const OPENTOFU_NAME: &str = "tofu";
+const IGNORED_TAGS_VARIABLE: &str = "TF_AWS_IGNORE_TAGS_KEYS";
 /// Environment variables that would override directories, workspaces or arguments.
 const REMOVED_ENV_VARS: [&str; 10] = [
     "TF_CLI_ARGS",
@@ -38,6 +39,8 @@ pub struct TerraformBinary {
     path: PathBuf,
     version: String,
     profile: Option<String>,
+    /// Tag keys that the provider must ignore besides the user's.
+    pub(super) ignored_tags: Vec<String>,
     pub(super) provider: ProviderChoice,
     /// The state directory whose clusters share one copy of the provider.
     pub(super) shared_state_dir: Option<PathBuf>,
@@ -57,6 +60,7 @@ impl TerraformBinary {
             path,
             version: String::new(),
             profile: profile.map(str::to_owned),
+            ignored_tags: Vec::new(),
             provider: ProviderChoice::default(),
             shared_state_dir: None,
         };
@@ -131,6 +135,11 @@ impl TerraformBinary {
         command.env("TF_IN_AUTOMATION", "1").env("CHECKPOINT_DISABLE", "1");
         if let Some(profile) = &self.profile {
             command.env("AWS_PROFILE", profile);
+        }
+        if !self.ignored_tags.is_empty() {
+            let users_keys = std::env::var(IGNORED_TAGS_VARIABLE).ok().filter(|keys| !keys.is_empty());
+            let keys: Vec<String> = users_keys.into_iter().chain(self.ignored_tags.clone()).collect();
+            command.env(IGNORED_TAGS_VARIABLE, keys.join(","));
         }
         command
     }

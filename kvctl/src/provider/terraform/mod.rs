@@ -23,6 +23,9 @@ pub use binary::{MIN_VERSION, TerraformBinary};
 pub use run::RunControl;
 pub use workspace::{PlanMode, TerraformPlanFile, TerraformWorkspace};
 
+/// Holds the plugin caches and the added checksums, inside the state directory. No cluster can have this name.
+const CACHES_DIR: &str = ".terraform-providers";
+
 /// A failure to find or run Terraform.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -14,12 +14,10 @@ use kvnode_runtime::clock;
 use kvnode_runtime::lock_file::{self, LockFileError};
 
 use super::provider_lock::ProviderChoice;
-use super::{Error, RunControl, init_record};
+use super::{CACHES_DIR, Error, RunControl, init_record};
 use crate::provider::embedded::write_if_changed;
 use crate::state::ClusterDir;
 
-/// The caches' parent, inside the state directory. No cluster can have this name.
-const CACHES_DIR: &str = ".terraform-providers";
 const CACHE_VARIABLE: &str = "TF_PLUGIN_CACHE_DIR";
 const COMPLETE_MARKER: &str = "complete";
 const LOCK_POLL: Duration = Duration::from_millis(200);

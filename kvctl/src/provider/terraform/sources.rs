@@ -3,12 +3,11 @@
 //! Tests, readmes and what only other configurations call are omitted. So is `bootstrap`, because kvctl creates the
 //! state bucket itself.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use super::Error;
-use super::provider_lock::{self, ProviderChoice};
+use super::{CACHES_DIR, Error, TerraformBinary, provider_lock};
 use crate::provider::embedded;
-use crate::state::read_bounded;
+use crate::state::{ClusterDir, read_bounded};
 
 const MAX_LOCK_FILE_BYTES: u64 = 1024 * 1024;
 
@@ -40,12 +39,35 @@ pub(super) const SOURCES: [(&str, &str); 55] = sources! {
     "vpc/main.tf" "vpc/outputs.tf" "vpc/variables.tf" "vpc/versions.tf"
 };
 
-/// Extracts the embedded Terraform sources into a private directory, with the lock file for `provider`.
-pub(super) fn write(dir: &Path, provider: &ProviderChoice) -> Result<(), Error> {
-    let existing = read_bounded(&dir.join(provider_lock::FILE), MAX_LOCK_FILE_BYTES)?.unwrap_or_default();
-    let lock = provider.lock_file(&String::from_utf8_lossy(&existing));
+/// Extracts the embedded Terraform sources into a private directory, with the lock file for the binary's provider.
+pub(super) fn write(dir: &Path, binary: &TerraformBinary) -> Result<(), Error> {
+    let existing = read_text(&dir.join(provider_lock::FILE))?;
+    let added_sums = added_sums_file(binary).map(|file| read_text(&file)).transpose()?.unwrap_or_default();
+    let lock = binary.provider.lock_file(&existing, &added_sums);
     let sources = SOURCES.map(|(path, text)| (path, if path == provider_lock::FILE { lock.as_str() } else { text }));
     Ok(embedded::write(dir, &sources)?)
+}
+
+/// Saves the sums that a successful `init` has added to the embedded lock file, for later commands and other clusters.
+pub(super) fn keep_added_sums(dir: &Path, binary: &TerraformBinary) -> Result<(), Error> {
+    let Some(file) = added_sums_file(binary) else { return Ok(()) };
+    let sums = provider_lock::find_added_sums(&read_text(&dir.join(provider_lock::FILE))?);
+    if !sums.is_empty() {
+        ClusterDir::ensure_dir(file.parent().unwrap_or(dir))?;
+        embedded::write_if_changed(&file, &sums)?;
+    }
+    // The record of this `init` must match the file as the next command writes it.
+    write(dir, binary)
+}
+
+fn added_sums_file(binary: &TerraformBinary) -> Option<PathBuf> {
+    let state_dir = binary.shared_state_dir.as_ref().filter(|_| binary.provider.is_embedded())?;
+    Some(state_dir.join(CACHES_DIR).join(format!("{}.sums", binary.provider.directory_name())))
+}
+
+fn read_text(path: &Path) -> Result<String, Error> {
+    let bytes = read_bounded(path, MAX_LOCK_FILE_BYTES)?.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! The directory holds the sources, variables, backend configuration and Terraform's own files; the state is in S3. It
 //! can be deleted at any time, because the next command recreates it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use certificates::write_private;
@@ -77,7 +78,7 @@ impl TerraformWorkspace {
         backend: &StateBackend,
         path_style: bool,
     ) -> Result<Self, Error> {
-        sources::write(dir, &binary.provider)?;
+        sources::write(dir, &binary)?;
         write_if_changed(&dir.join(BACKEND), &backend.text(path_style))?;
 
         for leftover in SINGLE_USE_FILES {
@@ -122,6 +123,11 @@ impl TerraformWorkspace {
     /// Stops the load balancer from waiting for the instances, until the next [`TerraformWorkspace::prepare`].
     pub(crate) fn start_balancer_early(&self) -> Result<(), Error> {
         Ok(write_if_changed(&self.dir.join(EARLY_BALANCER), EARLY_BALANCER_TEXT)?)
+    }
+
+    /// Makes the provider leave the tags with these keys alone, in all later runs.
+    pub(crate) fn ignore_tags(&mut self, keys: &BTreeSet<String>) {
+        self.binary.ignored_tags = keys.iter().cloned().collect();
     }
 
     /// Writes `moved` and `removed` blocks, which the next [`TerraformWorkspace::prepare`] removes.
@@ -169,10 +175,6 @@ impl TerraformWorkspace {
     pub async fn init(&self, remote: bool, control: &mut RunControl<'_>) -> Result<(), Error> {
         let local = self.dir.join(LOCAL_BACKEND);
         let mut arguments = vec!["init", "-json", "-input=false", "-reconfigure"];
-        if self.binary.provider.is_embedded() {
-            // kvctl's embedded lock file pins this provider's checksums, so Terraform must not accept others.
-            arguments.push("-lockfile=readonly");
-        }
         if remote {
             remove(&local)?;
             arguments.push("-backend-config=backend.hcl");
@@ -196,6 +198,9 @@ impl TerraformWorkspace {
             Some(state_dir) => PluginCache::lock(state_dir, &self.binary.provider, control).await?,
             None => None,
         };
+        // Another cluster may have filled the cache meanwhile. Without its sum, Terraform would unpack over that copy.
+        sources::write(&self.dir, &self.binary)?;
+
         let mut command = self.binary.command(&self.dir);
         command.args(arguments);
         if let Some(cache) = &cache {
@@ -203,6 +208,7 @@ impl TerraformWorkspace {
         }
 
         run::run_with_events(command, "init", &self.dir.join("init.log"), &[EXIT_SUCCESS], control).await?;
+        sources::keep_added_sums(&self.dir, &self.binary)?;
         cache.map_or(Ok(()), PluginCache::keep)
     }
 

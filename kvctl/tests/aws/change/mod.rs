@@ -4,6 +4,7 @@
 
 pub(crate) mod cluster;
 mod existing_vpc;
+pub(crate) mod foresight;
 pub(crate) mod repair;
 pub(crate) mod schedule;
 

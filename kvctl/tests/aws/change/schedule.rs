@@ -19,25 +19,25 @@ use crate::state::{edit_record, read_record};
 const JOBS: &str = "alerts: ops@example.com\nbackups: daily\n";
 
 /// Runs kvctl with a command line and faults.
-type Kvctl<'a> = &'a dyn Fn(&str, Vec<FaultRule>) -> KvctlRun;
+pub(super) type Kvctl<'a> = &'a dyn Fn(&str, Vec<FaultRule>) -> KvctlRun;
 
 /// The machine that runs the schedule.
-struct Schedule<'a> {
-    bed: &'a AwsTestBed,
+pub(super) struct Schedule<'a> {
+    pub(super) bed: &'a AwsTestBed,
     kvctl: Kvctl<'a>,
 }
 
 impl<'a> Schedule<'a> {
-    fn new(bed: &'a AwsTestBed, kvctl: Kvctl<'a>) -> Self {
+    pub(super) fn new(bed: &'a AwsTestBed, kvctl: Kvctl<'a>) -> Self {
         bed.enforce_policy_parts(policy_parts(), "-f cluster.yaml");
         Self { bed, kvctl }
     }
 
-    fn run(&self, line: &str, rules: Vec<FaultRule>) -> KvctlRun {
+    pub(super) fn run(&self, line: &str, rules: Vec<FaultRule>) -> KvctlRun {
         (self.kvctl)(&format!("{line} --state-dir schedule-{:x}", rand::random::<u64>()), rules)
     }
 
-    fn repair(&self) -> KvctlRun {
+    pub(super) fn repair(&self) -> KvctlRun {
         self.run(commands()[0], Vec::new())
     }
 
@@ -56,11 +56,11 @@ impl<'a> Schedule<'a> {
     }
 }
 
-fn id_of(bed: &AwsTestBed, name: &str) -> String {
+pub(super) fn id_of(bed: &AwsTestBed, name: &str) -> String {
     bed.inventory().id(&format!("kvstore-dev-{name}")).to_owned()
 }
 
-fn terminate(bed: &AwsTestBed, node: &str) {
+pub(crate) fn terminate(bed: &AwsTestBed, node: &str) {
     let id = id_of(bed, &format!("node-{node}"));
     bed.client().ec2("TerminateInstances", &[("InstanceId.1", &id)]).xml();
     wait_until("it is terminated", || {
@@ -91,7 +91,7 @@ fn deregister(bed: &AwsTestBed, instance: &str) {
 }
 
 /// Makes another image the latest one.
-fn publish_image(bed: &AwsTestBed) {
+pub(super) fn publish_image(bed: &AwsTestBed) {
     let name = json!({ "Name": "/aws/service/ami-amazon-linux-latest/al2023-ami-minimal-kernel-default-x86_64" });
     let latest = bed.client().json("ssm", "AmazonSSM.GetParameter", &name).json()["Parameter"]["Value"].clone();
     bed.client().configure(&json!({ "latest_image": latest }));
@@ -182,6 +182,9 @@ fn repair_only_replaces_a_terminated_instance_until_down() {
     schedule.assert_changes_nothing(0, "nothing to repair");
     bed.assert_nothing_denied();
 
+    bed.client().configure(&json!({ "required_tags": ["Approver"] }));
+    schedule.assert_changes_nothing(0, "would not be replaced: AWS would deny ec2:RunInstances");
+
     // This policy stops `down` halfway.
     kvctl("cluster down --yes", Vec::new()).exits(15);
     schedule.assert_changes_nothing(13, "`cluster down` has been run");
@@ -262,6 +265,8 @@ pub(crate) fn repair_and_patch(cluster: &RunningAwsCluster<'_>) {
 
     cluster.kvctl("rolling-restart --node c1 --dwell 0s", 0);
     let before = bed.inventory();
+    super::foresight::assert_rules_stop_a_refresh(&schedule);
+    assert_eq!(count_healthy_targets(bed.client()), 3);
     schedule.run(refresh, Vec::new()).exits(0);
     cluster.assert_replaced_one_at_a_time(3);
     assert_eq!(before.missing_in(&bed.inventory()).len(), 3);

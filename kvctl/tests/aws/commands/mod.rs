@@ -6,7 +6,7 @@ mod dry_runs;
 pub(crate) mod existing_roles;
 mod lifecycle;
 pub(crate) mod networks;
-mod new_account;
+pub(crate) mod new_account;
 pub(crate) mod options;
 mod output;
 pub(crate) mod policy;

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::references::write_spec;
 use super::run_expecting_refusal;
-use crate::harness::AwsTestBed;
+use crate::harness::{AwsTestBed, KvctlRun};
 
 const PLAN: &str = "cluster plan -f cluster.yaml";
 const UP: &str = "cluster up -f cluster.yaml --yes";
@@ -21,9 +21,39 @@ fn example_fits_a_new_account_at_its_stated_price() {
     let (_, cost) = run.exits(0).stderr.split_once("cost     ").expect("a cost");
     let (price, _) = cost.split_once(" (").expect("a date");
     assert!(testkit::manual(EXAMPLE).contains(price), "{run}");
+    let monthly = price.split_once(", ").and_then(|(_, rest)| rest.split_once(' ')).expect("a monthly price").0;
+    assert!(testkit::manual("../README.md").contains(&format!("{monthly} USD")), "{run}");
     for fact in ["123456789012, region us-east-1: 2 nodes of type t3.small", "the whole internet can reach"] {
         assert!(run.stderr.contains(fact), "{run}");
     }
+}
+
+/// Follows the advice for an account that may not create the example's load balancer.
+pub(crate) fn check_forbidden_balancer(bed: &AwsTestBed, engine: &str, exit: i32, kvctl: impl Fn(&str) -> KvctlRun) {
+    bed.client().configure(&json!({ "quota_processors": 5, "free_plan": true, "balancers_forbidden": true }));
+    let example = testkit::manual(EXAMPLE);
+    std::fs::write(bed.file("cluster.yaml"), example).expect("written");
+    let up = format!("{UP} --engine {engine}");
+
+    let refused = kvctl(&up);
+    let advice = &refused.exits(exit).stderr;
+    assert!(advice.contains("ask AWS Support") && !advice.contains("report a bug"), "{refused}");
+    let commands = kvctl::advice::find(advice.split_once("you can delete it").expect("a way out").1);
+    kvctl(&format!("{} --yes", commands[0].words[1..].join(" "))).exits(0);
+
+    let lines = advice.lines().skip_while(|line| !line.ends_with("settings in cluster.yaml:")).skip(1);
+    let settings: Vec<&str> = lines.take(3).map(str::trim).collect();
+    assert!(settings.iter().all(|setting| example.contains(setting)), "{settings:?}");
+    let kept = example.lines().filter(|line| !line.starts_with("zones:") && !line.starts_with("accept_zone_outage:"));
+    std::fs::write(bed.file("cluster.yaml"), kept.chain(settings).collect::<Vec<_>>().join("\n")).expect("written");
+    kvctl(&up).exits(0);
+}
+
+#[test]
+#[ignore = "deep: aws-commands"]
+fn account_without_load_balancers_gets_settings_that_work() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    check_forbidden_balancer(&bed, "sdk", 1, |line| bed.kvctl(line));
 }
 
 #[test]

@@ -277,6 +277,33 @@ fn check_all(edits: &[DriftCase]) {
 }
 
 #[test]
+#[ignore = "deep: aws"]
+fn lost_instance_returns_despite_drift_unless_the_idle_run_has_warned() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let repair = "cluster up --provider aws --repair-only --yes";
+    let tables = [&firewall::EDITS[..], &network::VPC_EDITS, &network::ROUTING_EDITS, &services::SERVICE_EDITS];
+    for (name, returns) in [
+        ("the flow log deleted", true),
+        ("logs kept for a day", true),
+        ("a rule revoked", false),
+        ("a NAT gateway deleted", false),
+        ("the profile without its role", false),
+    ] {
+        bed.kvctl(UP).exits(0);
+        let edit = tables.iter().copied().flatten().find(|edit| edit.name == name).expect("a row");
+        let census = bed.inventory();
+        edit.calls.iter().for_each(|call| call.execute(bed.client(), &census));
+
+        let idle = bed.kvctl(repair);
+        crate::change::schedule::terminate(&bed, "b1");
+        let run = bed.kvctl(repair);
+
+        assert_eq!(run.exits(10).stdout.contains("b1: a new instance"), returns, "{name}: {run}");
+        assert_eq!(idle.exits(10).stderr.contains("would not be replaced: b1"), !returns, "{name}: {idle}");
+    }
+}
+
+#[test]
 fn ids_are_distinguished_from_names() {
     for (text, id) in [("sgr-0a1b2c3d4e5f60718", true), ("kvstore-dev", false), ("us-east-1a", false), ("a1", false)] {
         assert_eq!(looks_like_id(text), id, "{text}");

@@ -5,7 +5,7 @@
 
 use super::kit::TerraformTestBed;
 use crate::change::cluster::{RunningAwsCluster, UP};
-use crate::change::{OTHER_ZONE, move_to_graviton, repair, schedule};
+use crate::change::{OTHER_ZONE, foresight, move_to_graviton, repair, schedule};
 use crate::instances::bed_with_node_addresses;
 use crate::proxy::FaultEffect::KillBefore;
 
@@ -70,6 +70,21 @@ fn repair_only_replaces_and_starts_instances_and_leaves_the_rest() {
         lab.bed.proxy.reset(rules, 0);
         lab.bed.run_to_completion(lab.command(line))
     });
+}
+
+#[test]
+#[ignore = "deep: terraform-changes"]
+fn schedule_foresees_a_denied_launch_and_keeps_foreign_tags() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    foresight::check_foresight(&lab.bed, "terraform", &|line, rules| {
+        lab.bed.proxy.reset(rules, 0);
+        lab.bed.run_to_completion(lab.command(line))
+    });
+
+    lab.hold_lock("left-by-a-crash");
+    let (run, commands) = lab.kvctl_with_terraform_commands("cluster up -f cluster.yaml --repair-only --yes");
+    assert!(run.exits(0).stderr.contains("kvctl terraform unlock left-by-a-crash"), "{run}");
+    assert_eq!(commands, "version");
 }
 
 #[test]

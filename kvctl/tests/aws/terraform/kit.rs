@@ -2,7 +2,7 @@
 //!
 //! `tools` finds Terraform and its provider.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
@@ -45,6 +45,10 @@ impl TerraformTestBed {
         self
     }
 
+    pub(crate) fn terraform(&self) -> &Path {
+        &self.environment.iter().find(|(name, _)| *name == "KVCTL_TERRAFORM").expect("its path").1
+    }
+
     /// Builds a kvctl command that can find Terraform.
     pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = self.bed.command(line);
@@ -60,7 +64,7 @@ impl TerraformTestBed {
 
     /// Like [`TerraformTestBed::kvctl`], but also returns the first argument of each run of Terraform.
     pub(crate) fn kvctl_with_terraform_commands(&self, line: &str) -> (KvctlRun, String) {
-        let (_, terraform) = self.environment.iter().find(|(name, _)| *name == "KVCTL_TERRAFORM").expect("its path");
+        let terraform = self.terraform();
         let log = self.bed.file("terraform-commands");
         let wrapper = self.bed.file("recording-terraform");
         std::fs::write(&log, "").expect("written");

@@ -91,6 +91,44 @@ fn clusters_share_one_provider_unless_the_user_has_a_cache() {
     assert!(plan("three").starts_with(own_cache.canonicalize().unwrap()));
 }
 
+#[test]
+#[ignore = "deep: terraform"]
+fn sum_of_another_platform_is_added_once_and_only_for_a_checked_download() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    let lab = lab.with_locked_provider();
+
+    // The archive of the launcher stands for the locked version on a platform that has no `h1:` sum.
+    let packed = pack_mirror(&lab);
+    let archive = PathBuf::from(packed.to_str().unwrap().replace("5.100.99", "5.100.0"));
+    std::fs::rename(packed, &archive).unwrap();
+    let mirror = lab.bed.file("launcher");
+    let configuration = format!("provider_installation {{\nfilesystem_mirror {{\npath = {mirror:?}\n}}\n}}\n");
+    std::fs::write(lab.bed.file("cli.tfrc"), configuration).unwrap();
+
+    // With the file `published`, the archive's sum takes the place of one that the registry has published.
+    let (wrapper, published, log) = (lab.bed.file("wrapper"), lab.bed.file("published"), lab.bed.file("commands"));
+    let edit = format!("sed -i \"0,/zh:[0-9a-f]*/s//zh:$(sha256sum <{archive:?} | cut -c 1-64)/\" .terraform.lock.hcl");
+    let script = format!("echo \"$1\" >>{log:?}\n[ \"$1\" = init ] && [ -e {published:?} ] && {edit}");
+    testkit::executable::write(&wrapper, format!("#!/bin/sh\n{script}\nexec {:?} \"$@\"\n", lab.terraform()));
+    let plan = |environment: &str, exit: i32| {
+        std::fs::write(&log, "").unwrap();
+        write_spec(&lab.bed, &format!("{ONE_ZONE}environment: {environment}\n"));
+        lab.kvctl(&format!("cluster plan -f cluster.yaml --engine terraform --terraform {}", wrapper.display()))
+            .exits(exit);
+        std::fs::read_to_string(&log).unwrap().replace('\n', " ")
+    };
+
+    assert_eq!(plan("one", 1), "version init ");
+    std::fs::write(&published, "").unwrap();
+    assert_eq!(plan("one", 10), "version init plan show ");
+
+    std::fs::remove_file(&published).unwrap();
+    std::fs::write(&archive, "a second download would fail").unwrap();
+    std::fs::write(lab.bed.file("state/.aws/kvstore-one/terraform/.terraform.lock.hcl"), "# edited").unwrap();
+    assert_eq!(plan("one", 10), "version plan show ");
+    assert_eq!(plan("two", 10), "version init plan show ");
+}
+
 /// Returns how many instances were launched before the load balancer, whose creation then fails to save its wait.
 fn launches_before_balancer(lab: &TerraformTestBed) -> usize {
     let refusal = crate::commands::reject_rule("CreateLoadBalancer", 400, "ValidationError", "failed");

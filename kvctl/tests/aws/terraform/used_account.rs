@@ -25,3 +25,10 @@ fn copy_of_a_volume_is_never_deleted() {
     let Some(lab) = TerraformTestBed::start() else { return };
     check_copies_survive(&lab.bed, "terraform", |line| lab.kvctl(line));
 }
+
+#[test]
+#[ignore = "deep: terraform"]
+fn account_without_load_balancers_gets_settings_that_work() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    crate::commands::new_account::check_forbidden_balancer(&lab.bed, "terraform", 14, |line| lab.kvctl(line));
+}

@@ -15,7 +15,7 @@ use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::client::failure::CallEffect;
 use crate::provider::aws::operation::ResourceContext;
 use crate::provider::{CloudFailure, FailureClass, ResourceIds};
-use crate::resource::{DesiredResource, Instance, ROLE_TAG};
+use crate::resource::{DesiredResource, Instance, ROLE_TAG, Tags};
 
 const RUN: &str = "ec2:RunInstances";
 /// The tag that holds the digest of an instance's user data.
@@ -57,18 +57,30 @@ fn encrypted_root_mapping(image: &Image) -> Option<BlockDeviceMapping> {
 
 /// Only the instance gets the role tag. With it, the root volume would be mistaken for the data volume.
 fn launch_tag_specifications(resource: &DesiredResource, spec: &Instance) -> Vec<TagSpecification> {
-    let mut instance_tags = resource.tags.clone();
     let mut attachment_tags = resource.tags.clone();
-    instance_tags.insert(USER_DATA_TAG.to_owned(), spec.user_data_digest.clone());
     attachment_tags.remove(ROLE_TAG);
-    let specification = |resource_type, tags| {
-        TagSpecification::builder().resource_type(resource_type).set_tags(Some(ec2_tags(tags))).build()
-    };
     vec![
-        specification(ResourceType::Instance, &instance_tags),
+        instance_tag_specification(resource, spec),
         specification(ResourceType::NetworkInterface, &attachment_tags),
         specification(ResourceType::Volume, &attachment_tags),
     ]
+}
+
+/// Terraform's provider tags no network interface at launch, and gives the root volume only its default tags.
+pub(crate) fn terraform_tag_specifications(resource: &DesiredResource, spec: &Instance) -> Vec<TagSpecification> {
+    let mut default_tags = resource.tags.clone();
+    default_tags.retain(|key, _| ![ROLE_TAG, USER_DATA_TAG, "Name"].contains(&key.as_str()));
+    vec![instance_tag_specification(resource, spec), specification(ResourceType::Volume, &default_tags)]
+}
+
+fn instance_tag_specification(resource: &DesiredResource, spec: &Instance) -> TagSpecification {
+    let mut tags = resource.tags.clone();
+    tags.insert(USER_DATA_TAG.to_owned(), spec.user_data_digest.clone());
+    specification(ResourceType::Instance, &tags)
+}
+
+fn specification(resource_type: ResourceType, tags: &Tags) -> TagSpecification {
+    TagSpecification::builder().resource_type(resource_type).set_tags(Some(ec2_tags(tags))).build()
 }
 
 fn interface_specification(

@@ -5,8 +5,8 @@
 
 use aws_sdk_ec2::types::{BlockPublicAccessStates, Filter, Subnet};
 
-use super::PreflightReport;
 use super::quotas::list_own_vpcs;
+use super::{PreflightReport, PreflightTopic};
 use crate::plan::Plan;
 use crate::provider::CloudFailure;
 use crate::provider::aws::client::clients::AwsClients;
@@ -52,6 +52,20 @@ pub async fn preflight_public_access(clients: &AwsClients, usage: &InternetUse<'
         Ok(mode) => PreflightReport { warnings: describe_effects(mode, usage), ..PreflightReport::default() },
         Err(failure) => PreflightReport::inconclusive("whether VPC Block Public Access is on", &failure),
     }
+}
+
+/// Reports a problem if new instances could not boot. A running cluster has had its chance to be excluded.
+pub async fn preflight_boot_access(clients: &AwsClients, usage: &InternetUse<'_>, plan: &Plan) -> PreflightReport {
+    // In an existing VPC, the nodes may reach AWS through endpoints or a transit gateway.
+    let boots_through_nat = usage.uses_nat && usage.existing_vpc.is_none();
+    if !boots_through_nat || read_mode(clients, usage, plan).await != Ok(BlockMode::Bidirectional) {
+        return PreflightReport::default();
+    }
+    PreflightReport::problem(
+        PreflightTopic::Missing,
+        "VPC Block Public Access is on, so nodes cannot boot through a NAT gateway",
+        "add an exclusion for the cluster's VPC, or set `nat: none`",
+    )
 }
 
 async fn read_mode(clients: &AwsClients, usage: &InternetUse<'_>, plan: &Plan) -> Result<BlockMode, CloudFailure> {

@@ -2,7 +2,7 @@
 //!
 //! Work that was done before a failure is kept, and the error says so.
 
-use infra::apply::{ApplyOutcome, StepFailure, StepFailureReason};
+use infra::apply::{ApplyOutcome, BALANCERS_FORBIDDEN, StepFailure, StepFailureReason};
 use infra::network::Network;
 use infra::plan::{Blocker, Outage, Plan};
 use infra::provider::{CloudFailure, FailureClass};
@@ -186,7 +186,23 @@ pub(crate) fn from_outcome(outcome: &ApplyOutcome, command: &str, network: &Netw
         StepFailureReason::Credentials { .. } => credentials_error(&message, network),
         _ => CommandError::new(outcome_exit_code(outcome), message),
     };
-    Some(error.hint(first_failure.reason.next(command)).hint(progress))
+    let error = error.hint(first_failure.reason.next(command));
+    Some(with_one_zone_advice(error, network).hint(progress))
+}
+
+/// Adds the settings for a cluster without a load balancer, if the error says that the account may not create one.
+pub(crate) fn with_one_zone_advice(error: CommandError, network: &Network) -> CommandError {
+    let Some(zone) = network.zones().first().filter(|_| error.message().contains(BALANCERS_FORBIDDEN)) else {
+        return error;
+    };
+    // A change of zones would run old and new nodes together, for which a new account has too few vCPUs.
+    error
+        .hint("one zone needs no load balancer, but its clients must reach the VPC privately")
+        .hint("if the cluster holds no data yet, you can delete it: kvctl cluster down --delete-data")
+        .hint("and create it again with these settings in cluster.yaml:")
+        .hint(format!("  zones: [{}]", zone.name))
+        .hint(format!("  nodes_per_zone: {}", network.draft().replicas))
+        .hint("  accept_zone_outage: true")
 }
 
 /// Describes the first failed steps, one on each line, and counts the rest.

@@ -6,8 +6,9 @@ use infra::network::Network;
 use infra::observed::ObservedResource;
 use infra::plan::{Plan, PlanStep, StepAction};
 use infra::provider::aws::{
-    AwsClients, ExistingReferences, InternetUse, PreflightReport, PreflightTopic, needs_preflight, preflight_existing,
-    preflight_public_access, preflight_resources, preflight_services, run_preflight,
+    AwsClients, ExistingReferences, InternetUse, PreflightReport, PreflightTopic, needs_preflight,
+    preflight_boot_access, preflight_existing, preflight_launches, preflight_public_access, preflight_resources,
+    preflight_services, run_preflight,
 };
 use infra::resource::Kind;
 use infra::verify::owner;
@@ -37,7 +38,8 @@ pub(crate) async fn check(
         // Dry runs prove nothing for Terraform, whose provider sends other requests.
         AwsEngine::Terraform => Box::pin(preflight_resources(clients, plan)).await,
     };
-    report.add(Box::pin(check_referenced_resources(clients, &target.network, plan)).await);
+    let includes_flow_log = true;
+    report.add(Box::pin(check_referenced_resources(clients, &target.network, plan, includes_flow_log)).await);
     report.add(Box::pin(preflight_public_access(clients, &internet_use(&target.network), plan)).await);
 
     // Volumes tie a cluster to its zones, and so do the subnets of an existing VPC.
@@ -47,6 +49,30 @@ pub(crate) async fn check(
         report.settings = Box::pin(suggest_settings(clients, &target.network)).await;
     }
     Some(report)
+}
+
+/// Returns why the instances that `plan` replaces would foreseeably not come back. An inconclusive check is no reason.
+///
+/// A refresh also needs the permission to terminate the old ones, which `is_refresh` checks.
+pub(crate) async fn find_launch_problems(
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    plan: &Plan,
+    is_refresh: bool,
+) -> Vec<String> {
+    let network = &target.network;
+    let clients = connected.cloud.clients();
+    let mut report = Box::pin(preflight_launches(clients, plan)).await;
+    if is_refresh && connected.engine == AwsEngine::Sdk && report.problems.is_empty() {
+        report.add(Box::pin(run_preflight(clients, plan, network.draft().account.as_deref())).await);
+    } else {
+        report.add(Box::pin(preflight_resources(clients, plan)).await);
+    }
+
+    let includes_flow_log = false;
+    report.add(Box::pin(check_referenced_resources(clients, network, plan, includes_flow_log)).await);
+    report.add(Box::pin(preflight_boot_access(clients, &internet_use(network), plan)).await);
+    report.problems.iter().map(|problem| format!("{}; {}", problem.what, problem.fix)).collect()
 }
 
 /// A change of the instance profile creates nothing, but can cut the nodes off from their secrets.
@@ -59,7 +85,12 @@ fn plan_requires_preflight(plan: &Plan) -> bool {
 }
 
 /// Checks what the cluster uses but does not create, such as an existing VPC, roles, the image and AWS's services.
-async fn check_referenced_resources(clients: &AwsClients, network: &Network, plan: &Plan) -> PreflightReport {
+async fn check_referenced_resources(
+    clients: &AwsClients,
+    network: &Network,
+    plan: &Plan,
+    includes_flow_log: bool,
+) -> PreflightReport {
     // The preflight reads what the owner of an existing VPC has set up, and this finds what hinders traffic there.
     let obstacles = |owner_resources: &[ObservedResource]| {
         owner::find_traffic_obstacles(network, owner_resources)
@@ -69,9 +100,9 @@ async fn check_referenced_resources(clients: &AwsClients, network: &Network, pla
     };
     let references = ExistingReferences {
         instance_profile: network.existing().instance_profile.as_deref(),
-        flow_log_role: network.existing().flow_log_role.as_deref(),
+        flow_log_role: network.existing().flow_log_role.as_deref().filter(|_| includes_flow_log),
         vpc: network.vpc_id(),
-        has_flow_log: network.has_flow_log(),
+        has_flow_log: includes_flow_log && network.has_flow_log(),
         image: &network.draft().image,
         instance_type: &network.draft().instance_type,
         is_arm: network.has_arm_processors(),

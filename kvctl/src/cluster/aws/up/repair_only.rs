@@ -1,7 +1,8 @@
 //! `cluster up --repair-only`, for both engines: the part of `up` that is safe to run on a schedule.
 //!
 //! `infra::plan::NodeRepairs` decides what may change. This file refuses a cluster that a person is changing or has
-//! taken down, and carries the repairs out. A run that finds nothing to do takes no lock and writes nothing.
+//! taken down, and carries the repairs out. A run that finds nothing to do takes no lock and writes nothing. It
+//! rehearses a repair instead, so that an obstacle is known before an instance is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,7 @@ use crate::cluster::aws::nodes::boot::{BootMonitor, FIRST_BOOT_TIMEOUT};
 use crate::cluster::aws::nodes::{credentials, roll_driver};
 use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
+use crate::cluster::aws::resources::preflight;
 use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::options::UpOptions;
 use crate::cluster::unfinished::{Operation, RepairRecord, Unfinished, admit};
@@ -83,6 +85,9 @@ pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
     }
 
     Box::pin(report.add_differences(target, connected, &current, &repairs)).await;
+    if report.repairs.is_empty() {
+        report.add_warnings(Box::pin(repairer.foresee_failures(&current.observed)).await?);
+    }
     report.print(session)
 }
 
@@ -108,6 +113,24 @@ impl Repairer<'_> {
             volumes: volumes::recorded(target)?,
         };
         Ok(NodeRepairs::decide(&self.connected.managed_resources(), observed, &facts))
+    }
+
+    /// Returns what would keep a lost instance from being replaced, as far as reads and dry runs show it.
+    async fn foresee_failures(&self, observed: &ObservedCluster) -> Result<Vec<String>, CommandError> {
+        let Self { command: AwsCommand { target, .. }, connected, options } = *self;
+        let facts = RepairFacts { volumes: volumes::recorded(target)?, ..RepairFacts::default() };
+        let rehearsal = NodeRepairs::rehearse(&connected.managed_resources(), observed, facts);
+
+        let running = rehearsal.skipped.iter().filter(|(node, _)| observed.can_serve(node));
+        let mut causes: Vec<String> = running.map(|(node, reason)| format!("{node}: {reason}")).collect();
+        if !options.skip_preflight && !rehearsal.actions.is_empty() {
+            let is_refresh = false;
+            causes.extend(preflight::find_launch_problems(target, connected, &rehearsal.plan, is_refresh).await);
+        }
+        if connected.engine == AwsEngine::Terraform {
+            causes.extend(terraform::repair::find_state_problem(target, connected).await);
+        }
+        Ok(causes)
     }
 
     /// Applies `change` to the record, and publishes it under the lock if that makes a difference.

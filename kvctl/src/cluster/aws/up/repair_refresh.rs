@@ -15,6 +15,7 @@ use crate::cluster::aws::change;
 use crate::cluster::aws::nodes::boot::FIRST_BOOT_TIMEOUT;
 use crate::cluster::aws::nodes::replace;
 use crate::cluster::aws::resources::observe::ObservedPlan;
+use crate::cluster::aws::resources::preflight;
 use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -24,7 +25,7 @@ use crate::rolling::safety::NodeHealthSets;
 type OutdatedInstances = BTreeMap<NodeName, String>;
 
 impl Repairer<'_> {
-    /// Replaces the outdated instances one at a time, unless a node is out of service.
+    /// Replaces the outdated instances one at a time, unless [`Repairer::find_obstacle`] finds a reason against it.
     pub(super) async fn refresh_image(
         &self,
         current: &ObservedPlan,
@@ -61,7 +62,8 @@ impl Repairer<'_> {
         Ok(outdated)
     }
 
-    /// A roll would bring back a node that a person has taken out, so every node must be in service.
+    /// A roll would bring back a node that a person has taken out, so every node must be in service. And an instance
+    /// is terminated before its successor is launched, so that launch must not be bound to fail.
     async fn find_obstacle(
         &self,
         current: &ObservedPlan,
@@ -75,6 +77,15 @@ impl Repairer<'_> {
         let node_kinds = [Kind::Instance, Kind::VolumeAttachment, Kind::TargetRegistration];
         if let Some(step) = current.plan.steps.iter().find(|step| node_kinds.contains(&step.kind())) {
             return Ok(Some(format!("{} {} is not as desired", step.kind().noun(), step.name)));
+        }
+
+        if !self.options.skip_preflight {
+            let is_refresh = true;
+            let problems =
+                preflight::find_launch_problems(target, self.connected, &replacements.plan, is_refresh).await;
+            if !problems.is_empty() {
+                return Ok(Some(problems.join("; ")));
+            }
         }
 
         // Without a load balancer, only the nodes show that one of them is stopped.

@@ -23,11 +23,13 @@ pub(super) struct RepairReport {
     dry_run: bool,
     pub(super) repairs: BTreeMap<NodeName, RepairAction>,
     pub(super) left: Vec<String>,
+    /// The reasons why a future repair would fail. They do not change the exit code.
+    warnings: Vec<String>,
 }
 
 impl RepairReport {
     pub(super) fn new(target: &AwsTarget, dry_run: bool, repairs: BTreeMap<NodeName, RepairAction>) -> Self {
-        Self { cluster: target.name.to_string(), dry_run, repairs, left: Vec::new() }
+        Self { cluster: target.name.to_string(), dry_run, repairs, left: Vec::new(), warnings: Vec::new() }
     }
 
     /// Adds the skipped nodes, the differences from the specification, and the failures that EC2 reports.
@@ -54,8 +56,16 @@ impl RepairReport {
         self.left.extend(failures.map(|notice| notice.message));
     }
 
+    pub(super) fn add_warnings(&mut self, causes: Vec<String>) {
+        self.warnings.extend(causes.into_iter().map(|cause| format!("a lost instance would not be replaced: {cause}")));
+    }
+
     /// Prints the report, and returns the exit code.
     pub(super) fn print(&self, session: &Session) -> Result<Exit, CommandError> {
+        for warning in &self.warnings {
+            session.ui.warn(format!("warning: {warning}"));
+        }
+
         let is_settled = self.left.is_empty() && (self.repairs.is_empty() || !self.dry_run);
         print_result(session, self, |ui| if is_settled { ui.outcome(self.render()) } else { ui.text(self.render()) })?;
         Ok(if is_settled { Exit::Ok } else { Exit::Findings })

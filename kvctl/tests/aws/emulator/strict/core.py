@@ -59,8 +59,11 @@ DEFAULTS = {
     "quota_processors": 64,
     # Whether the account is on the free plan, which launches only a few instance types.
     "free_plan": False,
+    # Whether AWS forbids the account to create load balancers.
+    "balancers_forbidden": False,
     # The organisation's rules; see `organisation`. The exclusions are ids of VPCs and subnets.
     "required_tags": [],
+    "approved_images": [],
     "copy_instance_tags": False,
     "block_public_access": "off",
     "public_access_exclusions": [],

@@ -63,6 +63,12 @@ def within_account_limits(call: Call) -> None:
         call.refuse("VcpuLimitExceeded", f"The request exceeds the vCPU limit of {STATE.settings.quota_processors}.")
 
 
+@guard("elasticloadbalancing", "CreateLoadBalancer")
+def balancers_are_allowed(call: Call) -> None:
+    if STATE.settings.balancers_forbidden:
+        call.refuse("OperationNotPermitted", "This AWS account currently does not support creating load balancers.")
+
+
 @after("ec2", "RunInstances")
 def terminated_at_launch(_call: Call, result: ActionResult) -> None:
     """With the setting `launch_failure`, EC2 accepts the request and then terminates the instance for that reason."""

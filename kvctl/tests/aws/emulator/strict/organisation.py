@@ -1,4 +1,4 @@
-"""What an organisation imposes on an account: required tags, copies of tags, and VPC Block Public Access.
+"""What an organisation imposes on an account: required tags, copies of tags, approved images and VPC Block Public Access.
 
 Each has a setting, and all are off in a new emulator. `neighbours` turns on the first two.
 """
@@ -34,10 +34,15 @@ Subnet.block_public_access_states = property(  # type: ignore[attr-defined]
 )
 
 
-def require_tags(call: Call) -> None:
+def enforce_control_policy(call: Call) -> None:
     """A service control policy sees only the tags in the request itself. It applies to dry runs too."""
     if f"Credential={ADMINISTRATOR}/" in call.response.headers.get("Authorization", ""):
         return
+
+    approved = STATE.settings.approved_images
+    if call.action == "RunInstances" and approved and call.get("ImageId") not in approved:
+        call.refuse("UnauthorizedOperation", "A service control policy denies RunInstances on image/*.", 403)
+
     for kind in TAGGED_AT_CREATION.get(call.action, ()):
         specifications = [one for one in call.get("TagSpecifications", []) if one.get("ResourceType") == kind]
         given = {tag["Key"] for one in specifications for tag in one.get("Tags", [])}

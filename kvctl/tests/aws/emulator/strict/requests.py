@@ -9,7 +9,7 @@ import re
 from moto.core.responses import ActionResult
 
 from .core import STATE, guard, result_of
-from .organisation import require_tags
+from .organisation import enforce_control_policy
 
 # The actions whose `ClientToken` AWS remembers.
 WITH_TOKEN = {
@@ -67,7 +67,7 @@ def answered_before(call):
     _check_permission(call)
     if call.service != "ec2":
         return None
-    require_tags(call)
+    enforce_control_policy(call)
     if str(call.get("DryRun", "")).lower() == "true":
         call.refuse("DryRunOperation", "Request would have succeeded, but DryRun flag is set.", 412)
     _check_tag_specifications(call)

@@ -344,7 +344,8 @@ impl<'a> TerraformDriver<'a> {
         let applying = self.with_progress(operation, total, async |control| {
             self.workspace.apply(&planned.file, control).await.inspect_err(on_error)
         });
-        applying.await.inspect_err(|_| self.warn_of_unsaved_state())
+        let applied = applying.await.inspect_err(|_| self.warn_of_unsaved_state());
+        applied.map_err(|error| aws_failure::with_one_zone_advice(error, &self.target.network))
     }
 
     /// This is a warning and no hint, because the error of an expired lock takes the place of Terraform's.

@@ -2,6 +2,7 @@
 //!
 //! Each has Terraform's own message, an exit code and the next command.
 
+use infra::apply::BALANCERS_FORBIDDEN;
 use infra::network::Network;
 use infra::provider::aws::StateBucketError;
 use infra::terraform::{Diagnostic, LockInfo};
@@ -62,7 +63,10 @@ pub(crate) fn from_terraform(error: &Error, command: &'static str) -> CommandErr
         }
         Error::Failed { diagnostics, words: output, changed: has_changes, log, .. } => {
             let exit = diagnostics_exit_code(diagnostics, *has_changes);
-            let error = CommandError::new(exit, render_failure(error, diagnostics, output));
+            let mut error = CommandError::new(exit, render_failure(error, diagnostics, output));
+            if error.message().contains(BALANCERS_FORBIDDEN) {
+                error = error.hint("ask AWS Support to allow load balancers in this account");
+            }
             let error = error.hint(resume_hint(*has_changes, command));
             if log.as_os_str().is_empty() {
                 return error;

@@ -4,11 +4,14 @@
 
 use infra::observed::ObservedCluster;
 use infra::plan::{NodeRepairs, RepairAction};
-use infra::terraform::RepairScope;
+use infra::provider::aws::StateBucket;
+use infra::terraform::{LockInfo, MAX_LOCK_BYTES, RepairScope, StateBackend, find_foreign_tag_keys};
 use infra::topology::NodeName;
 
 use super::apply::{self, TerraformPlan};
 use super::driver::{BinaryUse, StateSource, TerraformDriver, TerraformSetup};
+use super::state_file::MAX_STATE_BYTES;
+use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::options::UpOptions;
 use crate::error::CommandError;
@@ -26,6 +29,7 @@ pub(crate) async fn run(
     let setup = TerraformSetup { kvnode: BinaryUse::Recorded, ..TerraformSetup::of_up(options) };
     let mut driver = TerraformDriver::for_stage(command, setup).await?;
     driver.repair_scope = Some(RepairScope::of(&driver.connected.desired, repairs));
+    driver.workspace.ignore_tags(&find_foreign_tag_keys(&driver.connected.managed_resources(), observed));
     let aws_has_secrets = true;
     driver.write_variables(aws_has_secrets)?;
     driver.init(StateSource::Bucket).await?;
@@ -34,4 +38,23 @@ pub(crate) async fn run(
     let replaced: Vec<NodeName> = replaced.map(|(node, _)| node.clone()).collect();
     let plan = TerraformPlan::of_steps(&driver, observed, &repairs.plan, &replaced, StateSource::Bucket).await?;
     if plan.is_empty() { Ok(()) } else { Box::pin(apply::run(command, &driver, &plan)).await }
+}
+
+/// Returns why Terraform could not use its state, without running it. A failed read is no reason.
+pub(crate) async fn find_state_problem(target: &AwsTarget, connected: &AwsConnection) -> Option<String> {
+    let clients = connected.cloud.clients();
+    let backend = StateBackend::of(&target.network, &connected.caller.account);
+    let bucket = StateBucket { name: backend.bucket.clone(), tags: backend.tags(), policy: None };
+
+    let lock = bucket.read(clients, &backend.lock_key(), MAX_LOCK_BYTES).await.ok()?;
+    if let Some(lock) = lock.and_then(|bytes| LockInfo::parse(&bytes)) {
+        let holder = lock.holder();
+        return Some(format!(
+            "Terraform's state is locked by {holder}; if that run has ended: kvctl terraform unlock {}",
+            lock.id
+        ));
+    }
+
+    let state = bucket.read(clients, &backend.key, MAX_STATE_BYTES).await.ok()?;
+    state.is_none().then(|| "Terraform's state is missing; to import the resources again: kvctl cluster up".to_owned())
 }
