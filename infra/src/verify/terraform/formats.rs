@@ -10,12 +10,34 @@ use crate::verify::snapshot::MAX_BYTES;
 /// The version of `terraform.tfstate` since Terraform 0.12.
 const STATE_VERSION: u64 = 4;
 
+/// The starts of the lines that the wrapper of `hashicorp/setup-terraform` prints around Terraform's output.
+const WRAPPER_LINES: [&str; 3] = ["[command]", "::debug::", "::set-output "];
+
+/// Recognizes files that come from Terraform but cannot be read, and returns the reason.
+#[must_use]
+pub fn known_refusal(text: &str) -> Option<ReadError> {
+    if text.lines().any(|line| WRAPPER_LINES.iter().any(|start| line.starts_with(start))) {
+        return Some(ReadError::WrapperOutput);
+    }
+
+    let document: Value = serde_json::from_str(text).ok()?;
+    let version = document["version"].as_u64().filter(|version| *version < STATE_VERSION)?;
+    let modules = document["modules"].as_array();
+    let has_resources =
+        modules.into_iter().flatten().any(|one| one["resources"].as_object().is_some_and(|all| !all.is_empty()));
+    // `.terraform/terraform.tfstate` has the old version even in today's Terraform.
+    if document["backend"].is_object() && !has_resources {
+        return Some(ReadError::BackendSettings);
+    }
+    modules.map(|_| ReadError::OldState { version })
+}
+
 /// Parses a plan or state into the structure of `terraform show -json`.
 pub(super) fn parse_json(text: &str) -> Result<Value, ReadError> {
     if text.len() > MAX_BYTES {
         return Err(ReadError::TooLarge { bytes: text.len() });
     }
-    let document: Value = serde_json::from_str(text)?;
+    let document: Value = serde_json::from_str(text).map_err(|error| known_refusal(text).unwrap_or(error.into()))?;
     // This key marks the output of `aws ec2 describe-security-groups`.
     if document.get("SecurityGroups").is_some() {
         return Err(ReadError::DescribedGroups);
@@ -27,7 +49,7 @@ pub(super) fn parse_json(text: &str) -> Result<Value, ReadError> {
     let format = document["format_version"].as_str().unwrap_or_default().to_owned();
     let is_supported = format.starts_with("1.") || format == "0.1" || format == "0.2";
     if !is_supported {
-        return Err(ReadError::NotTerraform { format });
+        return Err(known_refusal(text).unwrap_or(ReadError::NotTerraform { format }));
     }
 
     // An empty state has only `format_version`, and perhaps `terraform_version`.

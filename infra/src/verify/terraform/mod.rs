@@ -27,6 +27,7 @@ pub use details::{ResourceLocation, TerraformDetails, UnknownAttribute};
 pub use inventory::{AllGroups, read_all_groups};
 #[doc(hidden)]
 pub use {
+    formats::known_refusal,
     inventory::{UndecidedBlocks, read_all_groups_with_source, read_unit},
     source::SourceFiles,
 };
@@ -67,6 +68,15 @@ pub enum ReadError {
     #[doc(hidden)]
     #[error("planning failed, so the plan lacks resources")]
     Errored,
+    #[doc(hidden)]
+    #[error("it is a state of version {version}, the format before Terraform 0.12")]
+    OldState { version: u64 },
+    #[doc(hidden)]
+    #[error("it holds only the settings of a backend, which stores the state itself")]
+    BackendSettings,
+    #[doc(hidden)]
+    #[error("it has the extra lines that the wrapper of the setup-terraform action prints")]
+    WrapperOutput,
 }
 
 /// Translates one Terraform resource into snapshot resources.

@@ -201,6 +201,13 @@ async fn binary_plan_to_json(session: &Session, path: &Path, dirs: &[PathBuf]) -
 pub(super) fn terraform_read_error(path: &Path, error: &ReadError) -> CommandError {
     unusable(path).because(error).hint(match error {
         ReadError::DescribedGroups => format!("use --all-groups --from describe-security-groups {}", path.display()),
+        ReadError::OldState { .. } => {
+            "to upgrade it, run `terraform refresh` with Terraform 0.12; or check the account: kvctl verify sg-rules --all-groups".to_owned()
+        }
+        ReadError::BackendSettings => "to get the state: terraform state pull > state.json".to_owned(),
+        ReadError::WrapperOutput => {
+            "set `terraform_wrapper: false` in the setup-terraform step, and create the file again".to_owned()
+        }
         _ => TERRAFORM_HINT.to_owned(),
     })
 }

@@ -8,6 +8,8 @@ use std::path::Path;
 use infra::resource::CLUSTER_TAG;
 use infra::spec::{self, Specification};
 use infra::topology::ClusterName;
+use infra::verify::terraform;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{input, terragrunt};
@@ -17,6 +19,16 @@ use crate::error::CommandError;
 
 const KINDS_HINT: &str = "verify reads a Terraform plan or state, the JSON of `aws ec2 describe-security-groups`, a \
     snapshot, or the cluster.yaml of a cluster in AWS";
+
+#[derive(Debug, thiserror::Error)]
+enum Unrecognized {
+    #[error("it is JSON of another kind")]
+    OtherJson,
+    #[error("it is not valid JSON")]
+    InvalidJson(#[source] serde_json::Error),
+    #[error("it is neither JSON nor a cluster.yaml")]
+    OtherText,
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
@@ -52,8 +64,8 @@ impl FileKind {
         if bytes.starts_with(input::ZIP_SIGNATURE) {
             return Ok(Self::PLAN);
         }
-        let kind = Self::of_text(&input::decode(path, &bytes)?);
-        kind.ok_or_else(|| input::unusable(path).hint(KINDS_HINT).hint(input::TERRAFORM_HINT))
+        let text = input::decode(path, &bytes)?;
+        Self::of_text(&text).ok_or_else(|| unrecognized_error(path, &text))
     }
 
     fn of_text(text: &str) -> Option<Self> {
@@ -77,6 +89,20 @@ impl FileKind {
     }
 }
 
+/// Says why a file is of no kind that `verify` reads.
+fn unrecognized_error(path: &Path, text: &str) -> CommandError {
+    if let Some(error) = terraform::known_refusal(text) {
+        return input::terraform_read_error(path, &error);
+    }
+
+    let cause = match serde_json::from_str::<IgnoredAny>(text) {
+        Ok(_) => Unrecognized::OtherJson,
+        Err(error) if text.trim_start().starts_with('{') => Unrecognized::InvalidJson(error),
+        Err(_) => Unrecognized::OtherText,
+    };
+    input::unusable(path).because(&cause).hint(KINDS_HINT).hint(input::TERRAFORM_HINT)
+}
+
 /// Returns the clusters whose tag occurs in a plan, a state or a listing of AWS, unless that tag is sensitive.
 pub(super) fn tagged_clusters(text: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
@@ -96,7 +122,7 @@ pub(super) fn tagged_clusters(text: &str) -> BTreeSet<String> {
         }
     }
 
-    let sensitive = infra::verify::terraform::sensitive_strings(text).unwrap_or_default();
+    let sensitive = terraform::sensitive_strings(text).unwrap_or_default();
     names.retain(|name| name.parse::<ClusterName>().is_ok() && !sensitive.contains(name));
     names
 }
