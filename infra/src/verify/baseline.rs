@@ -1,12 +1,14 @@
 //! Baselines record known findings. These are still reported, but only new findings affect the verdict.
 //!
 //! A baseline lists fingerprints, which contain no cloud ids. Entries that no longer match a finding are reported, so
-//! that the baseline can shrink. Exposure findings are matched by their packets. The caller does the file I/O.
+//! that the baseline can shrink. Exposure findings and extra security groups are also matched by their packets. The
+//! caller does the file I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::admission;
 use super::exposure::coverage::BaselineGrants;
 use super::finding::{Finding, FindingAcceptance, FindingStatus, VerifyReport};
 use super::waive;
@@ -27,7 +29,7 @@ pub struct Baseline {
     /// The creation time, as RFC 3339 in UTC.
     pub taken: String,
     pub fingerprints: BTreeSet<String>,
-    /// The ports and sources of each exposure finding, by fingerprint.
+    /// The ports and sources of each exposure finding and each finding about extra groups, by fingerprint.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub packets: BTreeMap<String, BTreeSet<String>>,
@@ -70,14 +72,26 @@ impl Baseline {
             .filter(|finding| finding.status == FindingStatus::Fail && finding.id != waive::EXPIRED.id);
         let mut packets: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for finding in recorded.clone() {
-            let Some(traffic) = &finding.traffic else { continue };
-            packets.entry(finding.fingerprint.clone()).or_default().extend(traffic.records.iter().cloned());
+            let exposed = finding.traffic.as_ref().map(|traffic| &traffic.records);
+            let admitted = finding.admission.as_ref().and_then(|admission| admission.records.as_ref());
+            // An empty list is written too, because an entry without a list accepts any packets.
+            if let Some(records) = exposed.or(admitted) {
+                packets.entry(finding.fingerprint.clone()).or_default().extend(records.iter().cloned());
+            }
         }
 
         let fingerprints = recorded.map(|finding| finding.fingerprint.clone()).collect();
         // A baseline without packets keeps the older format, which earlier releases can read.
         let format = if packets.is_empty() { FORMAT } else { FORMAT_WITH_PACKETS };
         Self { format, taken: taken.to_owned(), fingerprints, packets }
+    }
+
+    /// Replaces the recorded source blocks that are among these sensitive values with their masks.
+    #[doc(hidden)]
+    pub fn mask_sources(&mut self, sensitive: &[String]) {
+        for records in self.packets.values_mut() {
+            *records = records.iter().map(|record| admission::mask_source(record, sensitive)).collect();
+        }
     }
 
     /// Serializes the baseline as pretty-printed JSON.
@@ -123,6 +137,17 @@ fn match_finding(
     let is_listed = baseline.fingerprints.contains(&finding.fingerprint);
     if is_listed {
         used_fingerprints.insert(finding.fingerprint.clone());
+    }
+
+    // Earlier releases recorded no packets of extra groups, and such an entry accepts whatever they admit.
+    if let (Some(admission), Some(recorded)) = (&finding.admission, baseline.packets.get(&finding.fingerprint))
+        && is_listed
+        && finding.accepted.is_none()
+        && let Some(excess) = admission.excess_over(recorded)
+    {
+        finding.summary = format!("{}; {excess}", finding.summary);
+        finding.fix = format!("{}; if that traffic is intended, use --write-baseline again", finding.fix);
+        return false;
     }
 
     let mut is_known = is_listed && finding.traffic.is_none();

@@ -60,6 +60,7 @@ impl Explanation {
             accepted: None,
             location: None,
             traffic: None,
+            admission: None,
         }
     }
 }

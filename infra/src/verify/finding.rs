@@ -8,6 +8,7 @@ use std::fmt;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use super::admission::Admission;
 use crate::observed::ObservedResource;
 use crate::plan::MatchedResource;
 use crate::resource::{DesiredResource, Direction, Kind, ResourceKey};
@@ -176,6 +177,10 @@ pub struct Finding {
     #[doc(hidden)]
     #[serde(skip)]
     pub traffic: Option<Box<FindingTraffic>>,
+    /// What the groups admit, if the finding is that extra security groups are attached.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub admission: Option<Box<Admission>>,
 }
 
 /// A line in a Terraform source file.

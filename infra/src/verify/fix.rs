@@ -37,17 +37,22 @@ pub struct RepairPlan {
 #[must_use]
 pub fn plan_repair<'f>(drift: &Plan, findings: impl IntoIterator<Item = &'f Finding>, max_risk: Risk) -> RepairPlan {
     let mut chosen = BTreeSet::new();
-    let mut unrepaired = Vec::new();
+    let mut without_steps = Vec::new();
     for finding in findings.into_iter().filter(|finding| finding.severity > Severity::Info) {
         match select_repair_steps(drift, finding, max_risk) {
             Ok(steps) => chosen.extend(steps),
-            Err(why) => {
-                unrepaired.push(UnrepairedFinding {
-                    id: finding.id.clone(),
-                    fingerprint: finding.fingerprint.clone(),
-                    why,
-                });
-            }
+            Err(why) => without_steps.push((finding, why)),
+        }
+    }
+
+    let mut unrepaired = Vec::new();
+    for (finding, why) in without_steps {
+        if !chosen.iter().any(|index| detaches_cause(&drift.steps[*index], finding)) {
+            unrepaired.push(UnrepairedFinding {
+                id: finding.id.clone(),
+                fingerprint: finding.fingerprint.clone(),
+                why,
+            });
         }
     }
 
@@ -59,6 +64,13 @@ pub fn plan_repair<'f>(drift: &Plan, findings: impl IntoIterator<Item = &'f Find
         plan.blockers.retain(|blocker| !matches!(blocker, Blocker::AmbiguousVolume { .. }));
     }
     RepairPlan { plan, left: unrepaired }
+}
+
+/// Whether a step detaches the extra group that causes a finding. Such a finding selects no step itself, because the
+/// operator may have accepted the group.
+fn detaches_cause(step: &PlanStep, finding: &Finding) -> bool {
+    let StepAction::Update { id, changes, .. } = &step.action else { return false };
+    finding.id == "KV-SG-025" && *id == finding.resource.id && changes.iter().any(|change| change.field == "groups")
 }
 
 fn has_step(plan: &Plan, step: &PlanStep) -> bool {
@@ -184,6 +196,7 @@ mod tests {
             things: vec!["one".to_owned()],
             location: None,
             traffic: None,
+            admission: None,
             accepted: None,
         }
     }

@@ -5,6 +5,8 @@
 //! uses the planner's differences. What could not be read is unknown, never a pass. This module does not call AWS or
 //! fix anything.
 
+#[doc(hidden)]
+pub mod admission;
 pub mod baseline;
 pub mod check;
 mod checks;

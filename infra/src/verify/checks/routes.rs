@@ -2,9 +2,7 @@
 //!
 //! `network` defines these checks. A route whose gateway is missing is not reported, because the gateway is.
 
-use std::collections::BTreeMap;
-
-use ipnet::IpNet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::network::AwsZone;
 use crate::observed::ObservedResource;
@@ -62,18 +60,23 @@ pub(super) fn check_unintended_routes(check: &Check, context: &CheckContext<'_>)
 fn check_each_route(
     check: &Check,
     context: &CheckContext<'_>,
-    find_defect: for<'a> fn(&'a str, IpNet, &'a RouteClass) -> Option<NetworkDefect<'a>>,
+    find_defect: for<'a> fn(&'a str, &'a str, &'a RouteClass) -> Option<NetworkDefect<'a>>,
 ) -> Vec<Finding> {
     let lookup = ResourceIndex::of(context);
     let mut findings = Vec::new();
     for routes in collect_subnet_routes(context, &lookup) {
         let evaluator = RouteEvaluator { context, lookup: &lookup, side: routes.side, zone: routes.zone };
+        // The entries of a prefix list are one route, so only the first wrong one is reported.
+        let mut reported = BTreeSet::new();
         for route in &routes.routing.routes {
             // A fully shadowed route has no effect.
             if route.packets.is_empty() {
                 continue;
             }
-            if let Some(defect) = find_defect(&routes.key.role, route.destination, &evaluator.classify(route)) {
+            if let Some(defect) =
+                find_defect(&routes.key.role, &route.written_destination(), &evaluator.classify(route))
+                && reported.insert(&route.id)
+            {
                 findings.push(route_finding(check, &lookup, &routes, &evaluator, route, &defect));
             }
         }
@@ -91,7 +94,7 @@ fn route_finding(
     defect: &NetworkDefect<'_>,
 ) -> Finding {
     let packet = evaluator.witness(&route.packets);
-    let route_role = format!("{}/{}", routes.key.role, route.destination);
+    let route_role = format!("{}/{}", routes.key.role, route.written_destination());
 
     // The finding names the route that the plan repairs: this one, or else the default route, whose absence a more
     // specific route can hide.

@@ -72,6 +72,8 @@ pub(in crate::verify) enum GroupDefect<'a> {
     Lacks { instance: &'a str, groups: &'a [String] },
     #[error("{instance} has {} attached, which is not intended", join_with_commas(*.groups))]
     Carries { instance: &'a str, groups: &'a [String] },
+    #[error("the internet ({}) may reach {ports} of {host} through {}", list_truncated(&.ports.remotes), join_with_commas(*.groups))]
+    OpenByExtraGroup { host: &'a str, ports: &'a RuleTraffic, groups: &'a [String], rules: &'a [String] },
     #[error("{group} is attached to {} ({address}, {}), which is not the cluster's", .interface.id, interface_owner(.interface))]
     GuardsUnmanaged { group: ClusterGroup, interface: &'a Interface, address: &'a str },
 }
@@ -133,6 +135,10 @@ impl Defect for GroupDefect<'_> {
             }
             Self::Redundant { rule, .. } | Self::PeerIsGone { rule, .. } => format!("revoke {rule}"),
             Self::DefaultHasRules { rules } => format!("revoke {}", join_with_commas(*rules)),
+            Self::OpenByExtraGroup { groups, rules: [], .. } => format!("detach {}", join_with_commas(*groups)),
+            Self::OpenByExtraGroup { groups, rules, .. } => {
+                format!("revoke or narrow {}, or detach {}", join_with_commas(*rules), join_with_commas(*groups))
+            }
             Self::Orphan { group, .. } => format!("delete {}", group.id),
             _ => return None,
         })

@@ -47,13 +47,13 @@ pub(in crate::verify) enum NetworkDefect<'a> {
     #[error("{name} ({id}) does not serve {}", join_with_commas(*.tables))]
     EndpointTables { name: &'a str, id: &'a str, tables: &'a [&'a str] },
     #[error("{subnet} sends {destination} through the NAT gateway of {zone}")]
-    ThroughOtherZone { subnet: &'a str, destination: IpNet, zone: &'a str },
+    ThroughOtherZone { subnet: &'a str, destination: &'a str, zone: &'a str },
     #[error("{subnet} sends {destination} to nothing: its target is gone")]
-    Blackhole { subnet: &'a str, destination: IpNet },
+    Blackhole { subnet: &'a str, destination: &'a str },
     #[error("{subnet} sends {destination} straight to the internet")]
-    ToInternet { subnet: &'a str, destination: IpNet },
+    ToInternet { subnet: &'a str, destination: &'a str },
     #[error("{subnet} sends {destination} to {target}, which is not intended")]
-    UnintendedRoute { subnet: &'a str, destination: IpNet, target: &'a str },
+    UnintendedRoute { subnet: &'a str, destination: &'a str, target: &'a str },
     #[error("{subnet} has no route for {packet}")]
     NoRoute { subnet: &'a str, packet: Packet },
     #[error("{} uses {table}, not {desired}", join_with_commas(*.subnets))]

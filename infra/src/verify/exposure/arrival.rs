@@ -119,7 +119,7 @@ struct RoutedSenders {
 
 impl RoutedSenders {
     fn of(table: &str, routes: &BTreeMap<String, RouteTarget>) -> Self {
-        let resolved = routes::resolve_routes(table, routes);
+        let resolved = routes::resolve_routes(table, routes, None).routes;
         // A sender can be answered if a route leads to it, so the inbound packets are the outbound ones reversed.
         let senders = |is_via: fn(&NextHop) -> bool| {
             let outbound = resolved.iter().filter(|route| is_via(&route.target)).map(|route| &route.packets);

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::inventory::SENSITIVE;
 
-pub(super) fn mask_block(block: &IpNet) -> String {
+pub(in crate::verify) fn mask_block(block: &IpNet) -> String {
     let version = if block.addr().is_ipv4() { 4 } else { 6 };
     format!("{SENSITIVE} ipv{version}/{} {}", block.prefix_len(), checksum(&block.trunc().to_string()))
 }
@@ -22,7 +22,7 @@ pub(super) fn mask_name(name: &str) -> String {
 }
 
 /// Returns the sources that lie within a masked block.
-pub(super) fn select_masked(sources: &BTreeSet<IpNet>, masks: &BTreeSet<&str>) -> Vec<IpNet> {
+pub(in crate::verify) fn select_masked(sources: &BTreeSet<IpNet>, masks: &BTreeSet<&str>) -> Vec<IpNet> {
     let is_masked = |block: IpNet| masks.contains(mask_block(&block).as_str());
     let is_within = |source: &IpNet| std::iter::successors(Some(*source), IpNet::supernet).any(is_masked);
     sources.iter().copied().filter(is_within).collect()

@@ -18,7 +18,7 @@ mod findings;
 mod forwarding;
 mod index;
 pub mod inventory;
-mod masks;
+pub(super) mod masks;
 mod opening;
 mod rules;
 mod sets;

@@ -222,8 +222,13 @@ impl<'a> ResolvedGroups<'a> {
 
     /// Returns the groups of a host whose rules were not read. Those of an endpoint are read with it.
     pub(crate) fn unread_groups(&self, host: &Host) -> Vec<String> {
-        let is_unread = |id: &&String| !matches!(host.role, HostRole::Endpoint(_)) && self.foreign(id).is_none();
+        let is_unread = |id: &&String| !matches!(host.role, HostRole::Endpoint(_)) && !self.is_read(id);
         host.groups.iter().filter(is_unread).cloned().collect()
+    }
+
+    /// Whether the snapshot has the group with this id, and so its rules.
+    pub(crate) fn is_read(&self, id: &str) -> bool {
+        self.foreign(id).is_some()
     }
 
     /// Returns the rules of the given security groups in one direction.

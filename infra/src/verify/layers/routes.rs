@@ -1,7 +1,8 @@
 //! Finds a subnet's route table, and the packets that each route carries.
 //!
-//! The longest prefix wins, and the VPC's own block is always local. `delivery` adds the routes of gateway
-//! endpoints. This module knows nothing about intended traffic.
+//! The longest prefix wins, and the VPC's own block is always local. A prefix list counts as its entries, which yield to
+//! a CIDR route of the same length. `delivery` adds the routes of gateway endpoints. This module knows nothing about
+//! intended traffic.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ const BLACKHOLE: &str = "blackhole";
 const LOCAL: &str = "local";
 
 /// The next hop of a route.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum NextHop {
     /// The traffic stays in the VPC.
     Local,
@@ -32,15 +33,31 @@ pub(crate) enum NextHop {
     Other(String),
 }
 
-/// A route and the packets that it carries.
+/// A route and the packets that it carries. A route by prefix list has one for each entry, all with the same id.
 #[derive(Debug, Clone)]
 pub(crate) struct ResolvedRoute {
     /// The route's resource id in the snapshot.
     pub(crate) id: String,
     pub(crate) destination: IpNet,
+    /// The prefix list of which `destination` is an entry.
+    pub(crate) list: Option<String>,
     pub(crate) target: NextHop,
     /// The packets that match `destination` and no longer prefix.
     pub(crate) packets: PacketSet,
+}
+
+impl ResolvedRoute {
+    /// Returns the destination as the route table has it: a CIDR block or the id of a prefix list.
+    pub(crate) fn written_destination(&self) -> String {
+        self.list.clone().unwrap_or_else(|| self.destination.to_string())
+    }
+}
+
+/// A route by a prefix list whose entries are not known.
+#[derive(Debug, Clone)]
+pub(crate) struct UnreadRoute {
+    pub(crate) id: String,
+    pub(crate) target: NextHop,
 }
 
 /// The routes that a subnet uses.
@@ -50,7 +67,14 @@ pub(crate) struct ResolvedRouteTable {
     pub(crate) table: String,
     /// The table's routes, longest prefix first.
     pub(crate) routes: Vec<ResolvedRoute>,
+    /// The packets for which prefix lists with different targets compete. AWS picks one of them at random, so these
+    /// packets belong to none of the `routes`.
+    pub(crate) contested: PacketSet,
+    pub(crate) unread: Vec<UnreadRoute>,
 }
+
+/// The entries of the prefix lists that were read, by id.
+pub(crate) type PrefixLists = BTreeMap<String, Vec<IpNet>>;
 
 /// Returns the association id and table id of a subnet, or `None` if it implicitly uses the main table.
 pub(crate) fn find_table_association<'a>(snapshot: &'a Snapshot, subnet: &str) -> Option<(&'a str, &'a str)> {
@@ -75,11 +99,16 @@ pub(crate) fn resolve_subnet_routes(snapshot: &Snapshot, local: IpNet, subnet: &
     }
 
     let uses_main = associated.is_none() || associated == main;
-    let targets = foreign_routes(snapshot, subnet, &table, uses_main).into_iter().flatten();
-    let parsed =
-        targets.filter_map(|(destination, target)| parse_route(format!("{table}/{destination}"), destination, target));
-    let resolved = parsed.collect();
-    ResolvedRouteTable { table, routes: with_local_route(resolved, local) }
+    let mut resolved = ResolvedRouteTable::empty(&table);
+    for (destination, target) in foreign_routes(snapshot, subnet, &table, uses_main).into_iter().flatten() {
+        resolved.add(
+            format!("{table}/{destination}"),
+            destination,
+            target,
+            snapshot.surroundings.prefix_lists.as_ref(),
+        );
+    }
+    resolved.with_local_route(local).with_packets()
 }
 
 /// Returns the routes of a table that is not the cluster's, by destination. The snapshot lists them under the subnet or
@@ -98,58 +127,116 @@ fn foreign_routes<'a>(
 /// The routes of one of the cluster's tables.
 pub(crate) fn resolve_table_routes(snapshot: &Snapshot, local: IpNet, table: &str) -> ResolvedRouteTable {
     let own = Reference::Id(table.to_owned());
-    let resolved = snapshot.observed.of(Kind::Route).filter_map(|found| match &found.spec {
-        Spec::Route(route) if route.table == own => parse_route(found.id.clone(), &route.destination, &route.target),
-        _ => None,
-    });
-    let resolved = resolved.collect();
-    ResolvedRouteTable { table: table.to_owned(), routes: with_local_route(resolved, local) }
+    let mut resolved = ResolvedRouteTable::empty(table);
+    for found in snapshot.observed.of(Kind::Route) {
+        if let Spec::Route(route) = &found.spec
+            && route.table == own
+        {
+            resolved.add(
+                found.id.clone(),
+                &route.destination,
+                &route.target,
+                snapshot.surroundings.prefix_lists.as_ref(),
+            );
+        }
+    }
+    resolved.with_local_route(local).with_packets()
 }
 
-/// The routes of any table, longest prefix first.
-pub(crate) fn resolve_routes(table: &str, routes: &BTreeMap<String, RouteTarget>) -> Vec<ResolvedRoute> {
-    let resolved = routes
-        .iter()
-        .filter_map(|(destination, target)| parse_route(format!("{table}/{destination}"), destination, target));
-    assign_packets_by_longest_prefix(resolved.collect())
+/// The routes of any table.
+pub(crate) fn resolve_routes(
+    table: &str,
+    routes: &BTreeMap<String, RouteTarget>,
+    lists: Option<&PrefixLists>,
+) -> ResolvedRouteTable {
+    let mut resolved = ResolvedRouteTable::empty(table);
+    for (destination, target) in routes {
+        resolved.add(format!("{table}/{destination}"), destination, target, lists);
+    }
+    resolved.with_packets()
 }
 
-/// Returns `None` if the destination is not a CIDR block, such as a prefix list. The route's packets depend on the
-/// other routes, so they stay empty until [`assign_packets_by_longest_prefix`] runs.
-fn parse_route(id: String, destination: &str, target: &RouteTarget) -> Option<ResolvedRoute> {
-    let target = match target {
-        RouteTarget::InternetGateway(id) => NextHop::InternetGateway(id.to_string()),
-        RouteTarget::NatGateway(id) => NextHop::NatGateway(id.to_string()),
-        RouteTarget::Other(id) if id == BLACKHOLE => NextHop::Blackhole,
-        RouteTarget::Other(id) if id == LOCAL => NextHop::Local,
-        RouteTarget::Other(id) => NextHop::Other(id.clone()),
-    };
-    Some(ResolvedRoute { id, destination: destination.parse().ok()?, target, packets: PacketSet::none() })
-}
+impl ResolvedRouteTable {
+    fn empty(table: &str) -> Self {
+        Self { table: table.to_owned(), routes: Vec::new(), contested: PacketSet::none(), unread: Vec::new() }
+    }
 
-/// Adds the local route, sorts by longest prefix, and assigns each route its packets.
-fn with_local_route(mut resolved: Vec<ResolvedRoute>, local: IpNet) -> Vec<ResolvedRoute> {
-    if !resolved.iter().any(|route| route.destination == local) {
-        resolved.push(ResolvedRoute {
-            id: LOCAL.to_owned(),
-            destination: local,
-            target: NextHop::Local,
+    /// Adds a route. Its packets depend on the other routes, so they stay empty until [`Self::with_packets`] runs.
+    fn add(&mut self, id: String, destination: &str, target: &RouteTarget, lists: Option<&PrefixLists>) {
+        let target = match target {
+            RouteTarget::InternetGateway(id) => NextHop::InternetGateway(id.to_string()),
+            RouteTarget::NatGateway(id) => NextHop::NatGateway(id.to_string()),
+            RouteTarget::Other(id) if id == BLACKHOLE => NextHop::Blackhole,
+            RouteTarget::Other(id) if id == LOCAL => NextHop::Local,
+            RouteTarget::Other(id) => NextHop::Other(id.clone()),
+        };
+        if let Ok(destination) = destination.parse() {
+            return self.routes.push(ResolvedRoute { id, destination, list: None, target, packets: PacketSet::none() });
+        }
+
+        let is_of_gateway_endpoint = matches!(&target, NextHop::Other(id) if id.starts_with("vpce-"));
+        if is_of_gateway_endpoint {
+            return;
+        }
+        let Some(entries) = lists.and_then(|lists| lists.get(destination)) else {
+            return self.unread.push(UnreadRoute { id, target });
+        };
+        self.routes.extend(entries.iter().map(|entry| ResolvedRoute {
+            id: id.clone(),
+            destination: *entry,
+            list: Some(destination.to_owned()),
+            target: target.clone(),
             packets: PacketSet::none(),
-        });
+        }));
     }
-    assign_packets_by_longest_prefix(resolved)
-}
 
-/// Sorts the routes by longest prefix, and gives each the packets that no earlier one takes.
-fn assign_packets_by_longest_prefix(mut resolved: Vec<ResolvedRoute>) -> Vec<ResolvedRoute> {
-    resolved.sort_by_key(|route| (Reverse(route.destination.prefix_len()), route.destination));
-    let mut taken = PacketSet::none();
-    for route in &mut resolved {
-        let matching = packets_to(vec![route.destination]);
-        route.packets = matching.difference(&taken);
-        taken = taken.union(&matching);
+    fn with_local_route(mut self, local: IpNet) -> Self {
+        if !self.routes.iter().any(|route| route.destination == local && route.list.is_none()) {
+            self.add(LOCAL.to_owned(), &local.to_string(), &RouteTarget::Other(LOCAL.to_owned()), None);
+        }
+        self
     }
-    resolved
+
+    /// Sorts the routes by precedence, and gives each the packets that no earlier one takes and no other list contests.
+    fn with_packets(mut self) -> Self {
+        self.routes
+            .sort_by_key(|route| (Reverse(route.destination.prefix_len()), route.list.is_some(), route.destination));
+        let overlap = self.overlap_of_lists();
+
+        let mut taken = PacketSet::none();
+        for route in &mut self.routes {
+            let matching = packets_to(vec![route.destination]);
+            route.packets = matching.difference(&taken);
+            taken = taken.union(&matching);
+            if route.list.is_some() {
+                self.contested = self.contested.union(&route.packets.intersection(&overlap));
+                route.packets = route.packets.difference(&overlap);
+            }
+        }
+        self
+    }
+
+    /// Returns the packets that match prefix lists with different targets.
+    fn overlap_of_lists(&self) -> PacketSet {
+        let mut blocks_by_target: BTreeMap<&NextHop, Vec<IpNet>> = BTreeMap::new();
+        for route in self.routes.iter().filter(|route| route.list.is_some()) {
+            blocks_by_target.entry(&route.target).or_default().push(route.destination);
+        }
+
+        let mut listed = PacketSet::none();
+        let mut overlap = PacketSet::none();
+        for packets in blocks_by_target.into_values().map(packets_to) {
+            overlap = overlap.union(&packets.intersection(&listed));
+            listed = listed.union(&packets);
+        }
+        overlap
+    }
+
+    /// Returns the packets that an unread prefix list would send elsewhere if it held their destination.
+    pub(crate) fn packets_in_doubt(&self, unread: &UnreadRoute) -> PacketSet {
+        let others = self.routes.iter().filter(|route| route.target != NextHop::Local && route.target != unread.target);
+        PacketSet::union_of(others.map(|route| &route.packets))
+    }
 }
 
 /// Returns the set of all packets addressed to `destinations`.

@@ -200,7 +200,8 @@ impl RouteEvaluator<'_, '_> {
             return PacketSet::none();
         }
         let outside = subtract_cidrs(Ipv4Net::default(), &[self.context.network.vpc()]);
-        routing.routes.iter().fold(packets_to(outside), |unrouted, resolved| unrouted.difference(&resolved.packets))
+        let uncontested = packets_to(outside).difference(&routing.contested);
+        routing.routes.iter().fold(uncontested, |unrouted, resolved| unrouted.difference(&resolved.packets))
     }
 
     /// Picks an HTTPS packet from this subnet among `candidates`, preferably to the sample internet host.

@@ -34,6 +34,7 @@ fn open_port_finding() -> Finding {
         things: Vec::new(),
         location: None,
         traffic: None,
+        admission: None,
         accepted: None,
     }
 }
@@ -54,6 +55,7 @@ fn unknown_finding(id: &str) -> Finding {
         things: Vec::new(),
         location: None,
         traffic: None,
+        admission: None,
         accepted: None,
     }
 }

@@ -15,7 +15,7 @@ use crate::verify::snapshot::Interface;
 use packets::Packet;
 
 /// Checks whose findings need a witness, unless the peer group has no members.
-const WITH_WITNESS: [&str; 11] = [
+const WITH_WITNESS: [&str; 12] = [
     "KV-SG-001",
     "KV-SG-002",
     "KV-SG-003",
@@ -27,6 +27,7 @@ const WITH_WITNESS: [&str; 11] = [
     "KV-SG-016",
     "KV-SG-017",
     "KV-SG-018",
+    "KV-SG-025",
 ];
 
 /// Confirms that the witness passes or is blocked as the finding claims, and that the opposite is intended.
@@ -38,10 +39,12 @@ pub(super) fn confirm_witness(fixture: &VerifyFixture, finding: &Finding) -> Res
     };
     let direction = if finding.fingerprint.contains("/out/") { Direction::Out } else { Direction::In };
     let claimed = finding.witness.as_ref().is_some_and(|witness| witness.passes);
-    let (passes, intended) = if finding.resource.kind == Some(Kind::LoadBalancer) {
+    let (passes, intended) = if finding.resource.kind != Some(Kind::SecurityGroup) {
         let mut all = interfaces(fixture).iter();
         let interface = all.find(|one| one.addresses.contains(&packet.destination)).ok_or("it has no receiver")?;
-        let as_intended = Interface { groups: vec![fixture.id(Kind::SecurityGroup, "lb")], ..interface.clone() };
+        let roles: &[&str] = if interface.instance.is_some() { &["nodes", "monitoring"] } else { &["lb"] };
+        let groups = roles.iter().map(|role| fixture.id(Kind::SecurityGroup, role)).collect();
+        let as_intended = Interface { groups, ..interface.clone() };
         (groups_allow(fixture, interface, direction, packet), spec_allows(fixture, &as_intended, direction, packet))
     } else {
         let interface = find_local_interface(fixture, &finding.resource.id, direction, packet);

@@ -8,7 +8,9 @@ use ipnet::IpNet;
 use packets::Packet;
 
 use super::brute::{groups_allow, interfaces};
-use super::brute_paths::{RawAclEntry, RouteOutcome, acl_allows, observed_entries, route_packet, subnet_route_table};
+use super::brute_paths::{
+    RawAclEntry, RouteOutcome, acl_allows, may_be_rerouted, observed_entries, route_packet, subnet_route_table,
+};
 use super::fixture::VerifyFixture;
 use crate::resource::{Direction, Instance, PublicAccessBlock, Reference, Spec};
 use crate::verify::snapshot::Interface;
@@ -20,6 +22,9 @@ pub(super) const S3: IpAddr = IpAddr::V4(Ipv4Addr::new(52, 216, 0, 9));
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fate {
     Arrives,
+    /// A prefix list leaves open which route the packet takes.
+    Uncertain,
+    /// The packet takes a route that cannot be followed.
     Unknown,
     Dropped,
 }
@@ -138,10 +143,11 @@ impl<'a> PathOracle<'a> {
         if packet.destination == S3 && self.has_s3_endpoint(packet.source) {
             return acl;
         }
-        acl.max(match route_packet(self.fixture, &packet) {
+        acl.max(self.unread_lists(packet)).max(match route_packet(self.fixture, &packet) {
             RouteOutcome::Home => Fate::Arrives,
             RouteOutcome::Nowhere => Fate::Dropped,
             RouteOutcome::Other => Fate::Unknown,
+            RouteOutcome::Contested => Fate::Uncertain,
             RouteOutcome::Internet => self.internet_gateway(subnet, packet.source, packet.destination),
             RouteOutcome::Gateway(id) => self.nat_gateway(&id, packet, with_reply),
         })
@@ -155,12 +161,18 @@ impl<'a> PathOracle<'a> {
         }
         // The subnet's own address selects the route table, which matters for a NAT gateway.
         let reply = Packet { source: subnet.block.addr(), ..reply_to(packet) };
-        acl.max(match route_packet(self.fixture, &reply) {
+        let lists = if with_reply { self.unread_lists(reply) } else { Fate::Arrives };
+        acl.max(lists).max(match route_packet(self.fixture, &reply) {
             RouteOutcome::Other if with_reply => Fate::Unknown,
-            RouteOutcome::Home | RouteOutcome::Other => Fate::Arrives,
+            RouteOutcome::Contested if with_reply => Fate::Uncertain,
+            RouteOutcome::Home | RouteOutcome::Other | RouteOutcome::Contested => Fate::Arrives,
             RouteOutcome::Nowhere | RouteOutcome::Gateway(_) => Fate::Dropped,
             RouteOutcome::Internet => self.internet_gateway(subnet, packet.destination, packet.source),
         })
+    }
+
+    fn unread_lists(&self, packet: Packet) -> Fate {
+        if may_be_rerouted(self.fixture, &packet) { Fate::Uncertain } else { Fate::Arrives }
     }
 
     fn internet_gateway(&self, subnet: &RawSubnet, local: IpAddr, remote: IpAddr) -> Fate {
@@ -178,8 +190,10 @@ impl<'a> PathOracle<'a> {
         for &source_port in self.nat_ports {
             fate = fate.max(subnet.filter(Direction::Out, Packet { source, source_port, ..packet }, with_reply));
         }
-        fate.max(match route_packet(self.fixture, &Packet { source, ..packet }) {
+        let sent = Packet { source, ..packet };
+        fate.max(self.unread_lists(sent)).max(match route_packet(self.fixture, &sent) {
             RouteOutcome::Other => Fate::Unknown,
+            RouteOutcome::Contested => Fate::Uncertain,
             RouteOutcome::Internet if subnet.public_access_block != Some(PublicAccessBlock::Bidirectional) => {
                 arrives_if(!is_private(packet.destination))
             }

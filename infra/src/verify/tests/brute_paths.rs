@@ -8,7 +8,7 @@ use ipnet::IpNet;
 
 use super::fixture::VerifyFixture;
 use crate::observed::ResourceStatus;
-use crate::resource::{Direction, Kind, NetworkAclEntry, PortRange, Reference, RouteTarget, Spec};
+use crate::resource::{Direction, Kind, NetworkAclEntry, PortRange, Reference, Route, RouteTarget, Spec};
 use crate::verify::finding::{Finding, Witness};
 use packets::Packet;
 
@@ -158,6 +158,8 @@ pub(super) enum RouteOutcome {
     Home,
     Internet,
     Gateway(String),
+    /// Prefix lists with different targets hold the destination.
+    Contested,
     Other,
 }
 
@@ -212,24 +214,85 @@ fn gateway_zone(fixture: &VerifyFixture, id: &str) -> Option<String> {
     })
 }
 
-pub(super) fn route_packet(fixture: &VerifyFixture, packet: &Packet) -> RouteOutcome {
+/// A route, or an entry of its prefix list, that holds a packet's destination.
+struct MatchingRoute<'a> {
+    length: u8,
+    is_cidr: bool,
+    target: &'a RouteTarget,
+}
+
+/// Returns the routes in the sender's table, except those of gateway endpoints by prefix list.
+fn sender_routes<'a>(fixture: &'a VerifyFixture, packet: &Packet) -> Vec<&'a Route> {
     let tables: Vec<String> = match subnet_of(fixture, packet.source) {
         Some((subnet, _)) => vec![subnet_route_table(fixture, &subnet)],
         None => fixture.snapshot.observed.of(Kind::RouteTable).map(|found| found.id.clone()).collect(),
     };
-    let mut best: Option<(u8, RouteOutcome)> = None;
-    if IpNet::V4(fixture.network.vpc()).contains(&packet.destination) {
-        best = Some((fixture.network.vpc().prefix_len(), RouteOutcome::Home));
-    }
+    let mut routes = Vec::new();
     for found in fixture.snapshot.observed.of(Kind::Route) {
         let Spec::Route(route) = &found.spec else { continue };
-        let destination: IpNet = route.destination.parse().expect("a block");
-        let closer = best.as_ref().is_none_or(|(length, _)| destination.prefix_len() > *length);
-        if tables.contains(&route.table.to_string()) && destination.contains(&packet.destination) && closer {
-            best = Some((destination.prefix_len(), target_outcome(fixture, &route.target)));
+        let is_to_endpoint = matches!(&route.target, RouteTarget::Other(id) if id.starts_with("vpce-"));
+        if tables.contains(&route.table.to_string()) && !(is_to_endpoint && route.destination.starts_with("pl-")) {
+            routes.push(route);
         }
     }
-    best.map_or(RouteOutcome::Nowhere, |(_, outcome)| outcome)
+    routes
+}
+
+/// Returns `None` for a prefix list that was not read.
+fn route_blocks(fixture: &VerifyFixture, route: &Route) -> Option<Vec<IpNet>> {
+    match route.destination.parse() {
+        Ok(block) => Some(vec![block]),
+        Err(_) => fixture.snapshot.surroundings.prefix_lists.as_ref()?.get(&route.destination).cloned(),
+    }
+}
+
+/// Returns the routes for a packet, with the one that takes precedence first. It is empty if the local route does.
+fn matching_routes<'a>(fixture: &'a VerifyFixture, packet: &Packet) -> Vec<MatchingRoute<'a>> {
+    let vpc = IpNet::V4(fixture.network.vpc());
+    let mut matching = Vec::new();
+    for route in sender_routes(fixture, packet) {
+        for block in route_blocks(fixture, route).unwrap_or_default() {
+            let loses_to_local = vpc.contains(&packet.destination) && block.prefix_len() <= vpc.prefix_len();
+            if block.contains(&packet.destination) && !loses_to_local {
+                let is_cidr = !route.destination.starts_with("pl-");
+                matching.push(MatchingRoute { length: block.prefix_len(), is_cidr, target: &route.target });
+            }
+        }
+    }
+    matching.sort_by_key(|route| std::cmp::Reverse((route.length, route.is_cidr)));
+    matching
+}
+
+/// Returns the targets of the sender's unread prefix lists. Each comes with whether it leads to another network from an
+/// existing VPC, in which case the list is taken to hold only private addresses without a route of their own.
+fn unread_targets<'a>(fixture: &'a VerifyFixture, packet: &Packet) -> Vec<(&'a RouteTarget, bool)> {
+    let unread = sender_routes(fixture, packet).into_iter().filter(|route| route_blocks(fixture, route).is_none());
+    let leads_away = |target: &RouteTarget| target_outcome(fixture, target) == RouteOutcome::Other;
+    unread.map(|route| (&route.target, fixture.network.vpc_id().is_some() && leads_away(&route.target))).collect()
+}
+
+/// Whether an unread prefix list could send the packet elsewhere than [`route_packet`] says.
+pub(super) fn may_be_rerouted(fixture: &VerifyFixture, packet: &Packet) -> bool {
+    let matching = matching_routes(fixture, packet);
+    let Some(best) = matching.first() else { return false };
+    unread_targets(fixture, packet).iter().any(|(target, is_private)| !is_private && *target != best.target)
+}
+
+pub(super) fn route_packet(fixture: &VerifyFixture, packet: &Packet) -> RouteOutcome {
+    let matching = matching_routes(fixture, packet);
+    if matching.is_empty() && IpNet::V4(fixture.network.vpc()).contains(&packet.destination) {
+        return RouteOutcome::Home;
+    }
+
+    let is_private = matches!(packet.destination, IpAddr::V4(address) if address.is_private());
+    let has_private_list = unread_targets(fixture, packet).iter().any(|(_, is_private)| *is_private);
+    if is_private && has_private_list && matching.iter().all(|route| route.length == 0) {
+        return RouteOutcome::Other;
+    }
+
+    let Some(best) = matching.first() else { return RouteOutcome::Nowhere };
+    let has_rival = !best.is_cidr && matching.iter().any(|route| !route.is_cidr && route.target != best.target);
+    if has_rival { RouteOutcome::Contested } else { target_outcome(fixture, best.target) }
 }
 
 pub(super) fn subnet_route_table(fixture: &VerifyFixture, subnet: &str) -> String {

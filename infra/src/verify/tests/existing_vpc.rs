@@ -12,7 +12,7 @@ use crate::plan::tests::cloud_model::CloudModel;
 use crate::resource::{ENDPOINTS_ROLE, Kind, Peer, Reference, Route, RouteTarget, SecurityGroupRule, Spec};
 use crate::verify::check::Topic;
 use crate::verify::owner::{TrafficObstacle, find_traffic_obstacles};
-use crate::verify::snapshot::Snapshot;
+use crate::verify::snapshot::{Snapshot, Surroundings};
 use crate::verify::verify;
 
 impl VerifyFixture {
@@ -31,7 +31,8 @@ impl VerifyFixture {
         self.network = network;
         self.snapshot.observed = CloudModel::of(&self.desired).observed;
         self.snapshot.observed.found.extend(owners);
-        self.snapshot.surroundings = self.build_surroundings();
+        let prefix_lists = self.snapshot.surroundings.prefix_lists.take();
+        self.snapshot.surroundings = Surroundings { prefix_lists, ..self.build_surroundings() };
         self
     }
 

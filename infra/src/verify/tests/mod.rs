@@ -133,6 +133,14 @@ fn every_seeded_defect_is_found_and_nothing_else() {
     assert!(wrong.is_empty(), "{} defects:\n{}", wrong.len(), wrong.join("\n"));
 }
 
+#[test]
+fn route_by_prefix_list_is_one_finding() {
+    let report =
+        fixture_with_edits("sg-prefix-list pl-1 203.0.113.0/24 192.0.2.0/24; route-add public pl-1 tgw-1").report();
+    let fingerprints: Vec<&str> = report.findings.iter().map(|finding| finding.fingerprint.as_str()).collect();
+    assert_eq!(fingerprints, ["KV-NET-009/public/pl-1"]);
+}
+
 /// Keeps the id ranges in the manual up to date.
 #[test]
 fn manual_has_current_check_ids() {

@@ -8,8 +8,8 @@ use std::path::Path;
 use infra::network::{Day, Waiver};
 use infra::verify::baseline::{self, Baseline};
 use infra::verify::finding::{Finding, FindingStatus, VerifyReport, VerifyVerdict};
-use infra::verify::render::VerifyDocument;
-use infra::verify::waive;
+use infra::verify::render::{VerifyDocument, severity_name};
+use infra::verify::{admission, waive};
 
 use super::files;
 use super::options::{FailureThreshold, VerifyOptions};
@@ -71,12 +71,14 @@ impl AcceptanceRules {
             document.specification = path.display().to_string();
         }
         document.changes = subject.changes(observation);
-        document.notes = [subject.warnings(), &notes].concat();
         document.exit_code = findings_exit_code(&document, self.threshold) as u8;
+        notes.extend(harmless_unknowns_note(&document, self.threshold));
+        document.notes = [subject.warnings(), &notes].concat();
         Ok(EvaluatedReport { document, notes })
     }
 
-    /// Marks the findings that a waiver or the baseline accepts. `notes` gets the expired and unused entries.
+    /// Marks the findings that a waiver or the baseline accepts. `notes` gets the expired and unused entries, and
+    /// those that accept an extra group whatever it admits.
     fn accept(
         &self,
         report: VerifyReport,
@@ -92,6 +94,7 @@ impl AcceptanceRules {
             report = compared.report;
         }
 
+        notes.extend(admission::unlimited_acceptance_notes(&report, self.baseline.as_ref()));
         Ok(report)
     }
 
@@ -187,6 +190,16 @@ pub(super) fn findings_exit_code(document: &VerifyDocument, threshold: FailureTh
     if unknown.iter().all(is_harmless) { Exit::Ok } else { Exit::Undetermined }
 }
 
+/// Names `--fail-on` if the exit code is 11 only because the threshold was not given explicitly.
+fn harmless_unknowns_note(document: &VerifyDocument, threshold: FailureThreshold) -> Option<String> {
+    let explicit = FailureThreshold { is_explicit: true, ..threshold };
+    let would_pass = findings_exit_code(document, explicit) == Exit::Ok;
+    let is_undetermined = findings_exit_code(document, threshold) == Exit::Undetermined;
+    let severity = severity_name(threshold.severity);
+    (is_undetermined && would_pass)
+        .then(|| format!("the unknown rules are harmless even in the worst case; to pass, add --fail-on {severity}"))
+}
+
 /// Saves the current findings if `--write-baseline` was given.
 ///
 /// # Errors
@@ -195,10 +208,13 @@ pub(super) fn write_baseline(
     session: &Session,
     verify: &VerifyOptions,
     document: &VerifyDocument,
+    sensitive: &[String],
 ) -> Result<(), CommandError> {
     let Some(path) = &verify.write_baseline else { return Ok(()) };
     let VerifyDocument { verdict, checks, findings, .. } = document.clone();
-    let baseline = Baseline::of(&VerifyReport { verdict, checks, findings }, &now_rfc3339());
+    let mut baseline = Baseline::of(&VerifyReport { verdict, checks, findings }, &now_rfc3339());
+    baseline.mask_sources(sensitive);
+
     let text = baseline.to_json().map_err(|error| CommandError::failed("cannot write the baseline").because(&error))?;
     files::write(path, &text)?;
     let count = baseline.fingerprints.len();
@@ -234,6 +250,7 @@ mod tests {
             things: Vec::new(),
             location: None,
             traffic: None,
+            admission: None,
             accepted: accepted.then_some(by),
         }
     }

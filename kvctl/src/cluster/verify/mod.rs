@@ -85,7 +85,7 @@ async fn verify_once(
     let observation = subject.observe(session).await?;
     source::save_snapshot(session, verify, &observation)?;
     let acceptance::EvaluatedReport { mut document, notes } = rules.evaluate(subject, &observation)?;
-    acceptance::write_baseline(session, verify, &document)?;
+    acceptance::write_baseline(session, verify, &document, &observation.sensitive)?;
 
     subject.advise_all_groups(&mut document);
     document.redact(&observation.sensitive);

@@ -147,20 +147,25 @@ fn print_observation_error(session: &Session, error: &CommandError) -> Result<()
 }
 
 /// Returns the new and the resolved findings. Compares fingerprints, because AWS ids can change while a finding stays.
+/// A finding that is no longer accepted counts as new.
 fn diff_findings<'a>(before: &'a [Finding], after: &'a [Finding]) -> (Vec<&'a Finding>, Vec<&'a Finding>) {
     let by_fingerprint = |findings: &'a [Finding]| -> BTreeMap<&'a str, &'a Finding> {
         findings.iter().map(|finding| (finding.fingerprint.as_str(), finding)).collect()
     };
     let previous = by_fingerprint(before);
     let current = by_fingerprint(after);
-    let new = current.iter().filter(|(key, _)| !previous.contains_key(*key)).map(|(_, finding)| *finding).collect();
+    let is_new = |finding: &&Finding| match previous.get(finding.fingerprint.as_str()) {
+        Some(earlier) => earlier.accepted.is_some() && finding.accepted.is_none(),
+        None => true,
+    };
+    let new = current.values().copied().filter(is_new).collect();
     let gone = previous.iter().filter(|(key, _)| !current.contains_key(*key)).map(|(_, finding)| *finding).collect();
     (new, gone)
 }
 
 #[cfg(test)]
 mod tests {
-    use infra::verify::finding::{FindingStatus, FindingSubject, Severity};
+    use infra::verify::finding::{FindingAcceptance, FindingStatus, FindingSubject, Severity};
 
     use super::*;
 
@@ -180,6 +185,7 @@ mod tests {
             things: Vec::new(),
             location: None,
             traffic: None,
+            admission: None,
             accepted: None,
         }
     }
@@ -199,5 +205,15 @@ mod tests {
         check(&[], &[], &[], &[]);
         check(&["a", "b"], &["b", "c"], &["c"], &["a"]);
         check(&["a"], &["a"], &[], &[]);
+    }
+
+    #[test]
+    fn finding_that_outgrows_its_baseline_is_new() {
+        let by = FindingAcceptance { by: "baseline".to_owned(), reason: String::new(), until: None };
+        let accepted = [Finding { accepted: Some(by), ..finding("a") }];
+        let open = [finding("a")];
+
+        assert_eq!(diff_findings(&accepted, &open), (vec![&open[0]], Vec::new()));
+        assert_eq!(diff_findings(&accepted, &accepted), (Vec::new(), Vec::new()));
     }
 }

@@ -75,6 +75,50 @@ fn near_miss_prints_a_command_that_works() {
 }
 
 #[test]
+fn refused_file_is_told_its_cause_in_every_form() {
+    let home = repository();
+    let modules = json!([{"path": ["root"], "resources": {"aws_vpc.main": {"type": "aws_vpc"}}}]);
+    let old_state = json!({"version": 3, "terraform_version": "0.11.14", "modules": modules});
+    let backend = json!({"version": 3, "terraform_version": "1.11.0", "backend": {"type": "s3"}});
+    let command = "[command]/home/runner/work/_temp/1/terraform-bin show -json tfplan\n";
+    let debug = "\n::debug::Terraform exited with code 0.\n::set-output name=exitcode::0\n";
+
+    for (text, cause, advice) in [
+        (old_state.to_string(), "before Terraform 0.12", "terraform refresh"),
+        (backend.to_string(), "settings of a backend", "terraform state pull"),
+        (format!("{command}{CLUSTER_PLAN}{debug}"), "setup-terraform", "terraform_wrapper: false"),
+        (format!("{command}{CLUSTER_PLAN}"), "setup-terraform", "terraform_wrapper: false"),
+        (format!("{CLUSTER_PLAN}{debug}"), "setup-terraform", "terraform_wrapper: false"),
+        ("{\"planned_values\": {".to_owned(), "line 1 column 20", "terraform show -json"),
+    ] {
+        write(&home, "input.json", text);
+        for form in
+            ["", "--all-groups --from terraform-state", "--changes --from terraform-plan", "--from terraform-plan"]
+        {
+            let run = home.run(&format!("verify sg-rules {form} input.json"));
+            assert!(run.exit == 2 && run.stderr.contains(cause) && run.stderr.contains(advice), "{form}: {run}");
+        }
+    }
+}
+
+#[test]
+fn only_harmless_unknowns_name_fail_on() {
+    let home = repository();
+    for (port, is_harmless) in [(443, true), (22, false)] {
+        let lists = json!([{"PrefixListId": "pl-1"}]);
+        let rule = json!({"IpProtocol": "tcp", "FromPort": port, "ToPort": port, "PrefixListIds": lists});
+        let group = json!({"GroupId": "sg-1", "GroupName": "a", "IpPermissions": [rule], "IpPermissionsEgress": []});
+        write(&home, "groups.json", json!({"SecurityGroups": [group]}).to_string());
+
+        let run = home.run("verify sg-rules groups.json");
+        let advised = home.run("verify sg-rules groups.json --fail-on low");
+
+        assert_eq!((run.exit, run.stderr.contains("add --fail-on low")), (11, is_harmless), "{run}");
+        assert_eq!((advised.exit == 0, advised.stderr.contains("--fail-on")), (is_harmless, false), "{advised}");
+    }
+}
+
+#[test]
 fn cluster_in_a_plan_gets_its_command() {
     let home = repository();
     write(&home, "plan.json", CLUSTER_PLAN);

@@ -11,10 +11,12 @@ use packets::PacketSet;
 use super::analysis::GroupAnalysis;
 use crate::network::ClusterGroup;
 use crate::resource::{Direction, Kind, Reference, ResourceKey, Spec};
+use crate::verify::admission::Admission;
 use crate::verify::check::{Check, CheckContext};
 use crate::verify::defects::GroupDefect;
 use crate::verify::finding::{Finding, FindingSubject, Witness};
 use crate::verify::layers::delivery::{Cause, Effect};
+use crate::verify::layers::groups::ResolvedGroups;
 use crate::verify::layers::hosts::HostRole;
 use crate::verify::layers::subnet_acls::familiar_witness;
 use crate::verify::snapshot::Interface;
@@ -29,6 +31,15 @@ struct AttachmentDiff {
     lacking: Vec<String>,
     /// The ids of attached groups that are not desired.
     unwanted: Vec<String>,
+}
+
+impl AttachmentDiff {
+    /// Reports the defect of the missing or the unwanted groups, which have these names.
+    fn finding(&self, check: &Check, names: &[String], defect: &GroupDefect<'_>) -> Finding {
+        let fingerprint_item = format!("{}/{}", self.key.role, names.join(","));
+        let finding = check.finding(self.resource.clone(), &[fingerprint_item], defect);
+        Finding { because: vec![self.attached_to.clone()], desired: vec![self.key.clone()], ..finding }
+    }
 }
 
 /// Compares attached and desired groups for every instance.
@@ -80,7 +91,7 @@ fn instance_groups<'a>(context: &'a CheckContext<'_>, instance_id: &str) -> BTre
 }
 
 /// Returns a group's name, or its id if it has none.
-fn group_name_or_id(context: &CheckContext<'_>, id: &str) -> String {
+pub(super) fn group_name_or_id(context: &CheckContext<'_>, id: &str) -> String {
     let found = context.snapshot.observed.of(Kind::SecurityGroup).find(|group| group.id == id);
     let foreign = context.snapshot.surroundings.groups.as_ref().and_then(|groups| groups.get(id));
     let name = found.map(|group| group.name.as_str()).or_else(|| foreign.map(|group| group.name.as_str()));
@@ -88,26 +99,31 @@ fn group_name_or_id(context: &CheckContext<'_>, id: &str) -> String {
 }
 
 pub(super) fn check_missing_attachments(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let mut findings = attachment_findings(
-        check,
-        context,
-        |diff| &diff.lacking,
-        |instance, groups| GroupDefect::Lacks { instance, groups },
-    );
+    let mut findings = Vec::new();
+    for diff in attachment_diffs(context).iter().filter(|diff| !diff.lacking.is_empty()) {
+        let groups = &group_names(context, &diff.lacking);
+        findings.push(diff.finding(check, groups, &GroupDefect::Lacks { instance: &diff.resource.name, groups }));
+    }
     findings.extend(balancer_lacks_group(check, context));
     findings
 }
 
 /// Reports instances that have a security group which is not desired for them.
 pub(super) fn check_extra_attachments(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let mut findings = attachment_findings(
-        check,
-        context,
-        |diff| &diff.unwanted,
-        |instance, groups| GroupDefect::Carries { instance, groups },
-    );
-    findings.extend(balancer_carries_group(check, context));
+    let resolved = GroupAnalysis::of(context).groups;
+    let mut findings = Vec::new();
+    for diff in attachment_diffs(context).iter().filter(|diff| !diff.unwanted.is_empty()) {
+        let groups = &group_names(context, &diff.unwanted);
+        let finding = diff.finding(check, groups, &GroupDefect::Carries { instance: &diff.resource.name, groups });
+        let admission = Admission::of(&resolved, &diff.unwanted, groups);
+        findings.push(Finding { admission: Some(Box::new(admission)), ..finding });
+    }
+    findings.extend(balancer_carries_group(check, context, &resolved));
     findings
+}
+
+fn group_names(context: &CheckContext<'_>, ids: &[String]) -> Vec<String> {
+    ids.iter().map(|id| group_name_or_id(context, id)).collect()
 }
 
 /// Reports a load balancer that refuses intended traffic because its own group is detached.
@@ -127,8 +143,7 @@ fn balancer_lacks_group(check: &Check, context: &CheckContext<'_>) -> Option<Fin
 }
 
 /// Reports the further groups through which the load balancer admits unintended traffic.
-fn balancer_carries_group(check: &Check, context: &CheckContext<'_>) -> Option<Finding> {
-    let groups = GroupAnalysis::of(context).groups;
+fn balancer_carries_group(check: &Check, context: &CheckContext<'_>, groups: &ResolvedGroups<'_>) -> Option<Finding> {
     let mut ids = Vec::new();
     let mut excess = PacketSet::none();
     for id in groups.attached(HostRole::Balancer).others {
@@ -139,14 +154,18 @@ fn balancer_carries_group(check: &Check, context: &CheckContext<'_>) -> Option<F
             ids.push(id);
         }
     }
-    balancer_finding(check, context, &ids, Witness::passing(familiar_witness(context.network, &excess)?))
+
+    let finding =
+        balancer_finding(check, context, &ids, Witness::passing(familiar_witness(context.network, &excess)?))?;
+    let admission = Admission::of(groups, &ids, &group_names(context, &ids));
+    Some(Finding { admission: Some(Box::new(admission)), ..finding })
 }
 
 fn balancer_finding(check: &Check, context: &CheckContext<'_>, ids: &[String], witness: Witness) -> Option<Finding> {
     let key = ResourceKey::new(Kind::LoadBalancer, "main");
     let kept = context.compared.kept.get(&key)?;
     let instance = &kept.resource.name;
-    let groups: &Vec<String> = &ids.iter().map(|id| group_name_or_id(context, id)).collect();
+    let groups = &group_names(context, ids);
     let defect = if witness.passes {
         GroupDefect::Carries { instance, groups }
     } else {
@@ -155,25 +174,6 @@ fn balancer_finding(check: &Check, context: &CheckContext<'_>, ids: &[String], w
 
     let finding = check.finding(FindingSubject::kept(kept), &[format!("lb/{}", groups.join(","))], &defect);
     Some(Finding { witness: Some(witness), because: ids.to_vec(), desired: vec![key], ..finding })
-}
-
-/// Returns one finding per interface with wrong groups. `wrong_groups` selects either the missing or the unwanted ones,
-/// and `defect` describes them, given the names of the instance and of those groups.
-fn attachment_findings(
-    check: &Check,
-    context: &CheckContext<'_>,
-    wrong_groups: fn(&AttachmentDiff) -> &Vec<String>,
-    defect: for<'a> fn(&'a str, &'a [String]) -> GroupDefect<'a>,
-) -> Vec<Finding> {
-    let diffs = attachment_diffs(context).into_iter().filter(|diff| !wrong_groups(diff).is_empty());
-    let finding = |diff: AttachmentDiff| {
-        let group_names: Vec<String> = wrong_groups(&diff).iter().map(|id| group_name_or_id(context, id)).collect();
-        let fingerprint_item = format!("{}/{}", diff.key.role, group_names.join(","));
-        let finding =
-            check.finding(diff.resource.clone(), &[fingerprint_item], &defect(&diff.resource.name, &group_names));
-        Finding { because: vec![diff.attached_to], desired: vec![diff.key], ..finding }
-    };
-    diffs.map(finding).collect()
 }
 
 /// Reports interfaces outside the cluster that use one of the cluster's security groups.

@@ -2,10 +2,12 @@
 //!
 //! `extra` classifies traffic that is allowed but not intended, and `missing` traffic that is intended but blocked.
 //! Each class maps to one check, so one defect gives one finding. The other checks are functions in `members` (which
-//! interfaces have which group), `groups` (how groups and rules are written) and `isolation` (each group on its own).
+//! interfaces have which group), `extra_groups` (what further groups open), `groups` (how groups and rules are written)
+//! and `isolation` (each group on its own).
 
 mod analysis;
 mod extra;
+mod extra_groups;
 mod groups;
 mod isolation;
 mod members;
@@ -292,4 +294,15 @@ pub(super) const CHECKS: &[Check] = &[
         ..BASE_EXTRA_CHECK
     },
     GROUP_IN_ISOLATION,
+    Check {
+        id: "KV-SG-025",
+        severity: Severity::Critical,
+        title: "No extra security group opens a port of the cluster to the internet",
+        rationale: "The owner of an extra group can change its rules at any time. Accepting the group (KV-SG-013) \
+            therefore does not accept this finding.",
+        fix: "revoke or narrow the listed rules, or detach the group",
+        example: "the internet (0.0.0.0/0) may reach tcp/7946 of node-a1 through company-scanner",
+        run: extra_groups::check_internet_access,
+        ..BASE_ATTACHMENT_CHECK
+    },
 ];

@@ -9,13 +9,13 @@ use packets::{Packet, PacketSet};
 
 use super::Culprit;
 use crate::network::{Network, PRIVATE_CIDRS};
-use crate::resource::{Direction, Kind, PublicAccessBlock, Reference, RouteTarget, Spec};
+use crate::resource::{Direction, Kind, PublicAccessBlock, Reference, Spec};
 use crate::verify::layers::acls::{AccessList, acl_of_subnet};
 use crate::verify::layers::flows::SubnetTier;
 use crate::verify::layers::hosts::{Host, subnet_block, working};
 use crate::verify::layers::lookup::ResourceIndex;
 use crate::verify::layers::routes::{
-    NextHop, ResolvedRoute, ResolvedRouteTable, find_table_association, packets_to, resolve_routes,
+    NextHop, ResolvedRoute, ResolvedRouteTable, UnreadRoute, find_table_association, packets_to, resolve_routes,
     resolve_subnet_routes,
 };
 use crate::verify::snapshot::Snapshot;
@@ -125,22 +125,17 @@ fn owner_routes(snapshot: &Snapshot, subnet: &str) -> ResolvedRouteTable {
         }
         _ => None,
     });
-    let targets = targets.collect();
-    let mut routes = resolve_routes(&table, &targets);
+    let mut routing = resolve_routes(&table, &targets.collect(), snapshot.surroundings.prefix_lists.as_ref());
 
-    // The prefix list of a route to another network is not read. It may hold any private address without a route.
-    for (list, target) in targets.iter().filter(|(destination, _)| destination.starts_with("pl-")) {
-        let RouteTarget::Other(target) = target else { continue };
-        if target.starts_with("vpce-") {
-            continue;
-        }
+    // An unread prefix list that leads to another network is taken to hold the private addresses without a route.
+    let ResolvedRouteTable { routes, unread, .. } = &mut routing;
+    for UnreadRoute { id, target } in unread.extract_if(.., |route| matches!(route.target, NextHop::Other(_))) {
         let specific = routes.iter().filter(|route| route.destination.prefix_len() > 0).map(|route| &route.packets);
         let packets = packets_to(PRIVATE_CIDRS.clone()).difference(&PacketSet::union_of(specific));
         routes.iter_mut().for_each(|route| route.packets = route.packets.difference(&packets));
-        let target = NextHop::Other(target.clone());
-        routes.push(ResolvedRoute { id: format!("{table}/{list}"), destination: IpNet::default(), target, packets });
+        routes.push(ResolvedRoute { id, destination: IpNet::default(), list: None, target, packets });
     }
-    ResolvedRouteTable { table, routes }
+    routing
 }
 
 fn s3_blocks(snapshot: &Snapshot, routing: &ResolvedRouteTable) -> Vec<IpNet> {

@@ -170,6 +170,21 @@ impl<'a> Transit<'a> {
             }
         }
 
+        // An unread list only adds a doubt, so a packet that another route drops still counts as dropped.
+        let unknown = |reason: String, packets: &PacketSet| {
+            let requests = crossing.sending(&packets.difference(&to_s3));
+            Obstacle { effect: Effect::Hides, ..crossing.at_table(Cause::Unread, reason, requests) }
+        };
+        for unread in &routing.unread {
+            let reason = format!("the prefix list of route {} was not read", unread.id);
+            obstacles.push(unknown(reason, &routing.packets_in_doubt(unread)));
+        }
+        if !routing.contested.is_empty() {
+            let reason = format!("prefix lists with different targets overlap in {}", routing.table);
+            obstacles.push(unknown(reason, &routing.contested));
+            unrouted = unrouted.difference(&routing.contested);
+        }
+
         let reason = format!("{} has no route for it", routing.table);
         obstacles.push(crossing.at_table(Cause::NoRoute, reason, crossing.sending(&unrouted)));
         obstacles
@@ -298,7 +313,10 @@ impl<'a> Transit<'a> {
             || [Kind::GatewayEndpoint, Kind::InterfaceEndpoint].into_iter().any(|kind| self.snapshot.is_unread(kind));
         let service = IpAddr::V4(SAMPLE_INTERNET_HOST).into();
         let calls = PacketSet::of(&[tcp_block(&[leaving.subnet.block], &[service], HTTPS_PORT)]);
-        if !may_hide || routing.routes.iter().any(|route| route.packets.overlaps(&calls)) {
+        if !may_hide
+            || routing.contested.overlaps(&calls)
+            || routing.routes.iter().any(|route| route.packets.overlaps(&calls))
+        {
             return None;
         }
 

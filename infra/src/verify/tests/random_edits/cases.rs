@@ -24,6 +24,11 @@ const NETWORK_EDITS: &[&str] = &[
     "acl-use {private|public}-us-east-1{a|b} default",
     "route-add {public|private-us-east-1a} {198.51.100.0/24|192.168.0.0/16} {blackhole|tgw-1|igw}",
     "route-add {public|private-us-east-1a} 10.0.32.0/19 {blackhole|eni-firewall}",
+    "sg-prefix-list pl-1 {198.51.100.0/24|192.168.0.0/16 198.51.100.0/24|0.0.0.0/0|}; \
+        route-add {public|private-us-east-1a} pl-1 {blackhole|tgw-1|igw|nat:us-east-1b}",
+    "sg-prefix-list pl-2 198.51.100.0/24; sg-prefix-list pl-3 {198.51.100.0/24|192.168.0.0/16|198.51.0.0/16}; \
+        route-add public pl-2 {blackhole|tgw-1|igw}; route-add public pl-3 {tgw-1|igw}",
+    "route-add {public|private-us-east-1a} pl-unread {blackhole|tgw-1|igw|nat:us-east-1a|vpce-dynamodb}",
     "route-target private-us-east-1a 0.0.0.0/0 {igw|blackhole|tgw-1|nat:us-east-1b}",
     "table-use {private-us-east-1b public|public-us-east-1b private-us-east-1b}",
     "{igw-delete|route-target public 0.0.0.0/0 tgw-1|route-remove public 0.0.0.0/0}",
@@ -54,14 +59,19 @@ pub(super) struct Case {
     pub(super) balancer: Vec<IpAddr>,
 }
 
-struct Dice(TestRunner);
+pub(super) struct Dice(TestRunner);
 
 impl Dice {
-    fn below(&mut self, limit: usize) -> usize {
+    pub(super) fn new(seed: u64) -> Self {
+        let random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
+        Self(TestRunner::new_with_rng(Config::default(), random))
+    }
+
+    pub(super) fn below(&mut self, limit: usize) -> usize {
         (0..limit).new_tree(&mut self.0).expect("a number").current()
     }
 
-    fn expand(&mut self, template: &str) -> String {
+    pub(super) fn expand(&mut self, template: &str) -> String {
         let Some((before, rest)) = template.split_once('{') else { return template.to_owned() };
         let (choices, after) = rest.split_once('}').expect("closed");
         let choices: Vec<&str> = choices.split('|').collect();
@@ -69,7 +79,7 @@ impl Dice {
     }
 }
 
-fn two_zones(scheme: &str, clients: &str) -> VerifyFixture {
+pub(super) fn two_zones(scheme: &str, clients: &str) -> VerifyFixture {
     let mut spec = NetworkSpec {
         replicas: 1,
         accept_zone_outage: true,
@@ -87,8 +97,7 @@ fn two_zones(scheme: &str, clients: &str) -> VerifyFixture {
 
 impl Case {
     pub(super) fn draw(seed: u64) -> Self {
-        let random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
-        let mut dice = Dice(TestRunner::new_with_rng(Config::default(), random));
+        let mut dice = Dice::new(seed);
         let is_existing_vpc = dice.below(2) == 0;
         let (scheme, clients) =
             if dice.below(4) == 0 { ("internal", "10.0.200.0/24") } else { ("public", "198.51.100.0/24") };

@@ -1,7 +1,9 @@
 //! Applies random edits to a network, and compares the verdicts, witnesses, matrix and picture with the oracles.
 //!
-//! `cases` draws the edits, and `probes` says what ought to be reported. `KVCTL_SEED` repeats one case.
+//! `cases` draws the edits, and `probes` says what ought to be reported. `acceptance` edits a network whose findings
+//! were accepted. `KVCTL_SEED` repeats one case.
 
+mod acceptance;
 mod cases;
 mod probes;
 
@@ -31,7 +33,7 @@ impl Comparison<'_> {
         let report = verify(&fixture.network, &fixture.desired, &fixture.snapshot, &[topic].into());
         for witness in report.findings.iter().filter_map(|finding| finding.witness.as_ref()).filter(|one| one.passes) {
             let fate = self.prober.oracle.request(witness.packet.expect("a packet"));
-            if witness.arrives != (fate != Fate::Unknown).then_some(fate == Fate::Arrives) {
+            if witness.arrives != matches!(fate, Fate::Arrives | Fate::Dropped).then_some(fate == Fate::Arrives) {
                 self.faults.push(format!("witness: {fate:?}, but {witness:?}"));
             }
         }
@@ -172,10 +174,20 @@ impl Comparison<'_> {
     }
 }
 
-fn check_seeds(seeds: std::ops::Range<u64>) {
-    let only: Option<u64> = std::env::var("KVCTL_SEED").ok().map(|seed| seed.parse().expect("a number"));
+/// Returns `usual` seeds, or `deep` ones if `KVSTORE_DEEP` is set.
+fn seeds(usual: u64, deep: u64) -> std::ops::Range<u64> {
+    if let Ok(only) = std::env::var("KVCTL_SEED") {
+        let seed = only.parse().expect("a number");
+        return seed..seed + 1;
+    }
+    let first = testkit::search::first_seed();
+    first..first + if std::env::var_os("KVSTORE_DEEP").is_some() { deep } else { usual }
+}
+
+#[test]
+fn every_view_agrees_with_the_oracles() {
     let mut wrong = Vec::new();
-    for seed in only.map_or(seeds, |seed| seed..seed + 1) {
+    for seed in seeds(150, 600) {
         let case = Case::draw(seed);
         let prober = Prober::new(&case);
         let matrix = TrafficMatrix::of(case.fixture.observed_network()).expect("the cluster exists");
@@ -190,13 +202,6 @@ fn check_seeds(seeds: std::ops::Range<u64>) {
         }
     }
     assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
-}
-
-#[test]
-fn every_view_agrees_with_the_oracles() {
-    let first = testkit::search::first_seed();
-    let count = if std::env::var_os("KVSTORE_DEEP").is_some() { 600 } else { 150 };
-    check_seeds(first..first + count);
 }
 
 #[test]

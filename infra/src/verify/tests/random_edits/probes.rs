@@ -14,7 +14,7 @@ use crate::verify::tests::brute::groups_allow;
 use crate::verify::tests::brute_delivery::{Fate, PathOracle, S3};
 
 /// A host in each subnet, two elsewhere in the VPC, and some outside it.
-const STRANGERS: [&str; 10] = [
+const STRANGERS: [&str; 11] = [
     "10.0.0.200",
     "10.0.32.200",
     "10.0.96.200",
@@ -23,6 +23,7 @@ const STRANGERS: [&str; 10] = [
     "10.0.250.4",
     "192.168.0.4",
     "172.16.0.4",
+    "198.51.0.4",
     "198.51.100.4",
     "203.0.113.9",
 ];
@@ -91,7 +92,7 @@ impl<'a> Prober<'a> {
             };
             probes.extend([S3, address("203.0.113.9")].map(|service| to(service, OUTBOUND[0])));
             if self.is_own_vpc {
-                for server in ["203.0.113.9", "198.51.100.4"] {
+                for server in ["203.0.113.9", "198.51.0.4", "198.51.100.4"] {
                     probes.extend(OUTBOUND.map(|port| to(address(server), port)));
                 }
             }
@@ -105,7 +106,7 @@ impl<'a> Prober<'a> {
             let is_admitted = self.groups_allow(packet, Direction::In) == Some(true);
             let state = is_admitted.then(|| match self.oracle.request(packet) {
                 Fate::Arrives => TrafficState::Open,
-                Fate::Unknown => TrafficState::Unknown,
+                Fate::Uncertain | Fate::Unknown => TrafficState::Unknown,
                 Fate::Dropped => TrafficState::Filtered,
             });
             return vec![Probe { packet, to, state, has_wrong_groups: is_admitted, is_diverted: false }];
@@ -144,9 +145,10 @@ impl<'a> Prober<'a> {
 
     fn intended(&self, packet: Packet, to: Role) -> Probe {
         let is_required = self.is_own_vpc || self.is_required_of_owner(packet, to) || !self.oracle.hosts_pass(packet);
-        let state = match self.oracle.connection(packet) {
+        let fate = self.oracle.connection(packet);
+        let state = match fate {
             Fate::Arrives => TrafficState::Allowed,
-            Fate::Unknown => TrafficState::Unknown,
+            Fate::Uncertain | Fate::Unknown => TrafficState::Unknown,
             Fate::Dropped if is_required => TrafficState::Blocked,
             Fate::Dropped => TrafficState::Unrouted,
         };
@@ -161,7 +163,7 @@ impl<'a> Prober<'a> {
             to,
             state: Some(state),
             has_wrong_groups: has_sender && is_refused,
-            is_diverted: self.is_own_vpc && state == TrafficState::Unknown,
+            is_diverted: self.is_own_vpc && fate == Fate::Unknown,
         }
     }
 
