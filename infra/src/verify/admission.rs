@@ -1,4 +1,4 @@
-//! What the extra security groups of a node or load balancer admit, and whether a baseline has accepted that.
+//! Records the traffic that extra security groups on a node or load balancer admit, and compares it with a baseline.
 //!
 //! The fingerprint of such a finding names only the groups, whose rules can change later. A baseline therefore records
 //! the rules as lines such as `tcp/22 from 192.0.2.0/24`, which are compared as sets of packets. A source group is
