@@ -295,11 +295,11 @@ fn lost_instance_returns_despite_drift_unless_the_idle_run_has_warned() {
         edit.calls.iter().for_each(|call| call.execute(bed.client(), &census));
 
         let idle = bed.kvctl(repair);
-        crate::change::schedule::terminate(&bed, "b1");
+        crate::change::schedule::terminate(&bed, "c1");
         let run = bed.kvctl(repair);
 
-        assert_eq!(run.exits(10).stdout.contains("b1: a new instance"), returns, "{name}: {run}");
-        assert_eq!(idle.exits(10).stderr.contains("would not be replaced: b1"), !returns, "{name}: {idle}");
+        assert_eq!(run.exits(10).stdout.contains("c1: a new instance"), returns, "{name}: {run}");
+        assert_eq!(idle.exits(10).stderr.contains("would not be replaced: c1"), !returns, "{name}: {idle}");
     }
 }
 
