@@ -6,11 +6,12 @@ use crate::plan::{NodeRepairs, RepairAction, RepairFacts};
 use crate::resource::{Kind, Reference};
 
 #[test]
-fn rehearsal_names_exactly_the_nodes_that_would_not_return() {
+fn idle_run_names_exactly_the_nodes_that_would_not_return() {
     let mut outcomes = [0, 0];
     for defect in defects() {
         let fixture = fixture_with_edits(defect.edits);
         let (desired, observed) = (&fixture.desired, &fixture.snapshot.observed);
+        let idle = NodeRepairs::decide(desired, observed, &RepairFacts::default());
         let rehearsal = NodeRepairs::rehearse(desired, observed, RepairFacts::default());
 
         // Most defects are in the first zone.
@@ -25,7 +26,8 @@ fn rehearsal_names_exactly_the_nodes_that_would_not_return() {
         let repairs = NodeRepairs::decide(desired, &world.observed, &RepairFacts::default());
 
         let returns = repairs.actions.get(&node) == Some(&RepairAction::Launch);
-        assert_eq!(rehearsal.skipped.contains_key(&node), !returns, "{}: {:?}", defect.line, repairs.skipped);
+        let is_named = idle.skipped.contains_key(&node) || rehearsal.skipped.contains_key(&node);
+        assert_eq!(is_named, !returns, "{}: {:?}", defect.line, repairs.skipped);
         if returns {
             world.apply(&repairs.plan);
             assert!(world.observed.can_serve(&node), "{}", defect.line);
