@@ -83,13 +83,17 @@ impl NodeRepairs {
     /// Plans the replacement of every instance. `skipped` has the nodes that would not return if theirs were lost.
     #[must_use]
     pub fn rehearse(desired: &[DesiredResource], observed: &ObservedCluster, facts: RepairFacts) -> Self {
-        let instances: BTreeSet<String> = observed.of(Kind::Instance).map(|instance| instance.id.clone()).collect();
+        let is_desired = |found: &&ObservedResource| {
+            desired.iter().any(|one| one.key.kind == Kind::Instance && found.role() == Some(&one.key.role))
+        };
+        let own = observed.of(Kind::Instance).filter(is_desired);
+        let instances: BTreeSet<String> = own.map(|instance| instance.id.clone()).collect();
 
         // An attachment ends with its instance, and may be all that tells a node's volume from a copy.
         let is_instance = |reference: &Reference| matches!(reference, Reference::Id(id) if instances.contains(id));
         let mut after_loss = observed.clone();
         after_loss.found.retain(|found| match &found.spec {
-            Spec::Instance(_) => false,
+            Spec::Instance(_) => !instances.contains(&found.id),
             Spec::VolumeAttachment(attachment) => !is_instance(&attachment.instance),
             _ => true,
         });

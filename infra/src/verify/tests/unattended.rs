@@ -8,6 +8,7 @@ use crate::resource::{Kind, Reference};
 #[test]
 fn idle_run_names_exactly_the_nodes_that_would_not_return() {
     let mut outcomes = [0, 0];
+    let mut wrong = Vec::new();
     for defect in defects() {
         let fixture = fixture_with_edits(defect.edits);
         let (desired, observed) = (&fixture.desired, &fixture.snapshot.observed);
@@ -27,12 +28,15 @@ fn idle_run_names_exactly_the_nodes_that_would_not_return() {
 
         let returns = repairs.actions.get(&node) == Some(&RepairAction::Launch);
         let is_named = idle.skipped.contains_key(&node) || rehearsal.skipped.contains_key(&node);
-        assert_eq!(is_named, !returns, "{}: {:?}", defect.line, repairs.skipped);
+        if is_named == returns {
+            wrong.push(format!("{}: {:?}, but {:?}", defect.line, rehearsal.skipped, repairs.skipped));
+        }
         if returns {
             world.apply(&repairs.plan);
             assert!(world.observed.can_serve(&node), "{}", defect.line);
         }
         outcomes[usize::from(returns)] += 1;
     }
+    assert_eq!(wrong, [""; 0]);
     assert!(outcomes.iter().all(|count| *count > 10), "{outcomes:?}");
 }
