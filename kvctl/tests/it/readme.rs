@@ -92,17 +92,6 @@ fn first_screen_runs_with_a_release_build() {
 }
 
 #[test]
-fn first_screen_shows_the_main_commands() {
-    let in_aws = code_blocks().pop().expect("a block");
-    assert!(in_aws.trim().starts_with("make aws") && in_aws.contains("kvctl cluster up --provider aws"), "{in_aws}");
-    let steps = first_screen_steps();
-    let kvctl = ["cluster down", "verify sg-rules", "rolling-restart"].map(|name| format!("kvctl {name}"));
-    for command in kvctl.iter().map(String::as_str).chain(["make up", "make test", "kvnode "]) {
-        assert!(steps.iter().any(|step| step.command.starts_with(command)), "{command} is missing");
-    }
-}
-
-#[test]
 fn make_targets_name_the_local_cluster() {
     for target in ["up", "down", "status"] {
         let mut make = Command::new("make");

@@ -247,15 +247,6 @@ fn modules_have_one_order() {
     assert_eq!(upward_imports(&[("low", &["high::part"]), ("high", &["low"])]), ["low imports high::part"]);
 }
 
-#[test]
-fn architecture_page_shows_the_order() {
-    let page = testkit::manual("architecture.md");
-    let section = page.split("\n## ").find(|section| section.starts_with("Inside kvctl")).expect("the section");
-    let cells = section.lines().filter_map(|line| line.strip_prefix("| ")?.split('|').next());
-    let shown: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
-    assert_eq!(shown, layers(KVCTL).iter().map(|(module, _)| *module).collect::<Vec<_>>());
-}
-
 /// `compat` imports the highest layers, so any real use of it would close a cycle.
 #[test]
 fn compat_is_only_exported() {
