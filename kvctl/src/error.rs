@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use kvclient::WriteError;
+use kvnode_api::types::{Outcome, UNKNOWN_OUTCOME_ADVICE};
 
 use crate::exit_code::Exit;
 
@@ -158,13 +159,10 @@ impl CommandError {
 
 impl From<kvclient::Error> for CommandError {
     fn from(error: kvclient::Error) -> Self {
-        const UNKNOWN_OUTCOME_HINT: &str =
-            "the operation may or may not have been applied; read the current state before you retry";
-
         // A problem is the error document in a node's response. Other errors have no HTTP status.
         let Some(problem) = error.problem() else {
-            if error.outcome() == kvnode_api::types::Outcome::Unknown {
-                return Self::new(Exit::Undetermined, error.to_string()).hint(UNKNOWN_OUTCOME_HINT);
+            if error.outcome() == Outcome::Unknown {
+                return Self::new(Exit::Undetermined, error.to_string()).hint(UNKNOWN_OUTCOME_ADVICE);
             }
             return Self::new(Exit::Error, error.to_string()).hint("nothing was changed; see: kvctl cluster status");
         };
@@ -175,16 +173,18 @@ impl From<kvclient::Error> for CommandError {
             504 => Exit::TimedOut,
             _ => Exit::Error,
         };
-        let outcome = match problem.outcome {
-            kvnode_api::types::Outcome::NotApplied => "the operation was not applied",
-            kvnode_api::types::Outcome::Unknown => UNKNOWN_OUTCOME_HINT,
-        };
+        let hints = hints_for(problem.outcome, problem.hint.as_deref());
+        hints.into_iter().flatten().fold(Self::new(exit, error.to_string()), Self::hint)
+    }
+}
 
-        let converted = Self::new(exit, error.to_string()).hint(outcome);
-        match &problem.hint {
-            Some(hint) => converted.hint(hint.clone()),
-            None => converted,
-        }
+/// Returns what the outcome means, unless the node's hint says that already, and then the node's hint.
+fn hints_for(outcome: Outcome, hint: Option<&str>) -> [Option<&str>; 2] {
+    match outcome {
+        Outcome::NotApplied => [Some("the operation was not applied"), hint],
+        Outcome::Unknown if hint.is_some_and(|hint| hint.contains(UNKNOWN_OUTCOME_ADVICE)) => [None, hint],
+        // Nodes up to 0.7.0 advise a read, after which a retry can apply the write twice.
+        Outcome::Unknown => [Some(UNKNOWN_OUTCOME_ADVICE), hint.filter(|hint| !hint.contains("read the key"))],
     }
 }
 
@@ -228,5 +228,18 @@ mod tests {
     fn broken_pipe_exits_zero_silently() {
         let error = CommandError::broken_pipe();
         assert_eq!((error.exit(), error.render().as_str()), (Exit::Ok, ""));
+    }
+
+    #[test]
+    fn unknown_outcome_is_explained_once_whatever_the_node_says() {
+        let extended = format!("{UNKNOWN_OUTCOME_ADVICE}; use a UUID");
+        let released = "the write may or may not have been applied; read the key before you retry";
+        for hint in [None, Some(UNKNOWN_OUTCOME_ADVICE), Some(&extended), Some(released), Some("use a UUID")] {
+            let text: String = hints_for(Outcome::Unknown, hint).into_iter().flatten().collect();
+
+            assert_eq!(text.matches("been applied").count(), 1, "{text}");
+            assert!(text.contains(UNKNOWN_OUTCOME_ADVICE) && !text.contains("read the key"), "{text}");
+            assert_eq!(text.contains("UUID"), hint.is_some_and(|hint| hint.contains("UUID")), "{text}");
+        }
     }
 }

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser as _;
-use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -29,8 +29,9 @@ use crate::{credentials, server};
 use config::environment::{CONFIG_VARIABLE, SettingVariables};
 use config::flags::{Action, CommandLine, HealthFlags, MakeCredentials, MakeToken, RunFlags};
 use config::raw::{ConfigError, RawSettings, SettingLocation};
-use config::{Config, LogSettings, file, parse};
+use config::{Config, LogSettings, file, log_filter, parse};
 
+const FILTER_MISTAKES_TARGET: &str = "kvnode::log_filter";
 /// Exit code for bad flags or configuration.
 const USAGE_EXIT_CODE: u8 = 2;
 /// Largest configuration file: a thousand times the usual size.
@@ -141,6 +142,10 @@ fn report_config_errors(errors: &[ConfigError]) -> ExitCode {
 /// Completes `check-config` by verifying the credential files of a valid configuration.
 fn check_config(config: &Config) -> ExitCode {
     print_typo_warnings();
+    for warning in log_filter::warnings(&config.log.filter) {
+        print_stderr(&format!("warning: {warning}\n"));
+    }
+
     let verify_node_credentials = |config| credentials::verify(config, &credentials::load(config)?);
     // Without configured files, loading would generate credentials, which a check must not do.
     let verified = if config.credentials.is_some() { verify_node_credentials(config) } else { Ok(()) };
@@ -358,8 +363,12 @@ fn build_runtime(worker_threads: usize) -> std::io::Result<tokio::runtime::Runti
 
 /// Starts the thread that writes the log, and installs the global `tracing` subscriber that feeds it.
 fn start_log(settings: &LogSettings) -> Result<AsyncLog, String> {
-    let filter = log_filter(&settings.filter).map_err(|error| format!("--log-filter: {error}"))?;
-    let filter = enable_audit_target(filter);
+    let mut filter = enable_audit_target(log_filter::parse(&settings.filter)?);
+    let mistakes = log_filter::warnings(&settings.filter);
+    if !mistakes.is_empty() {
+        // The mistake itself may hide every warning.
+        filter = filter.with_target(FILTER_MISTAKES_TARGET, LevelFilter::WARN);
+    }
 
     let file = std::env::var_os(log_file::LOG_FILE_ENV_VAR).map(PathBuf::from);
     let report_dropped = |dropped| tracing::warn!(dropped, "log lines were dropped because the log output was blocked");
@@ -377,33 +386,11 @@ fn start_log(settings: &LogSettings) -> Result<AsyncLog, String> {
     } else {
         builder.with_ansi(false).finish().with(filter).init();
     }
-    Ok(log)
-}
 
-/// The log targets of release 0.3.0 whose modules have moved, and their current paths.
-const MOVED_LOG_TARGETS: [(&str, &str); 4] = [
-    ("kvnode::storage::engine_folder", "kvnode::storage::engine::engine_dir"),
-    ("kvnode::storage::index", "kvnode::storage::read::index"),
-    ("kvnode::storage::reclaim", "kvnode::storage::disk::reclaim"),
-    ("kvnode::storage::recovery", "kvnode::storage::integrity::recovery"),
-];
-
-/// Parses a filter such as `info` or `warn,kvnode::node=debug`. Span directives (`[request{key=a}]=debug`) are ignored,
-/// because kvnode has no spans. An empty filter logs only errors.
-fn log_filter(text: &str) -> Result<Targets, ParseError> {
-    let directives = text.split(',').map(str::trim).filter(|part| !part.is_empty() && !part.contains(['[', ']']));
-    let directives = directives.collect::<Vec<_>>().join(",");
-    if directives.is_empty() {
-        return Ok(Targets::new().with_default(LevelFilter::ERROR));
+    for mistake in mistakes {
+        tracing::warn!(target: FILTER_MISTAKES_TARGET, "{mistake}");
     }
-    let filter: Targets = directives.parse()?;
-
-    // A directive that names a module by its path in an earlier release also applies to the module's current path.
-    let moved = filter.iter().filter_map(|(target, level)| {
-        let (_, current_path) = MOVED_LOG_TARGETS.iter().find(|(old_path, _)| *old_path == target)?;
-        Some((*current_path, level))
-    });
-    Ok(filter.clone().with_targets(moved))
+    Ok(log)
 }
 
 /// Enables audit lines at any log level, unless the filter names their target.
@@ -432,7 +419,7 @@ fn format_error_chain(error: &dyn std::error::Error) -> String {
     let mut source = error.source();
     while let Some(cause) = source {
         let cause_text = cause.to_string();
-        if !text.ends_with(&cause_text) {
+        if !text.contains(&cause_text) {
             text.push_str(": ");
             text.push_str(&cause_text);
         }
@@ -461,32 +448,15 @@ fn print_in_background(text: &str) {
 
 #[cfg(test)]
 mod tests {
-    use tracing::Level;
-
     use super::*;
 
     #[test]
-    fn log_filter_sets_level_per_target() {
-        let max_level = |text: &str, target: &str| {
-            let filter = log_filter(text).expect("a good filter");
-            [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE]
-                .into_iter()
-                .filter(|level| filter.would_enable(target, level))
-                .max()
-        };
-        for (text, target, expected) in [
-            ("info", "kvnode::node", Some(Level::INFO)),
-            ("INFO", "sled", Some(Level::INFO)),
-            ("warn, kvnode::node=debug,", "kvnode::node::change", Some(Level::DEBUG)),
-            ("warn,kvnode::node=debug", "kvnode::api", Some(Level::WARN)),
-            ("off", "kvnode::node", None),
-            ("", "kvnode::node", Some(Level::ERROR)),
-            ("info,[request{key=a,part=1}]=debug", "kvnode::node", Some(Level::INFO)),
-        ] {
-            assert_eq!(max_level(text, target), expected, "{text} for {target}");
-        }
-        assert!(log_filter("kvnode=loud").is_err());
-        let released = log_filter("warn,kvnode::storage::recovery=debug").expect("a good filter");
-        assert!(released.would_enable("kvnode::storage::integrity::recovery", &Level::DEBUG));
+    fn cause_inside_a_message_is_not_repeated() {
+        let address = "127.0.0.1:8080".parse().expect("an address");
+        let source = std::io::Error::other("it is taken");
+        let error = server::Error::Listen { purpose: "clients", flag: "api", address, source };
+        let expected =
+            "cannot listen on 127.0.0.1:8080 for clients: it is taken; choose another address with --listen-api";
+        assert_eq!(format_error_chain(&error), expected);
     }
 }

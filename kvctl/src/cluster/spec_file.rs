@@ -46,6 +46,17 @@ impl SpecFile {
         Ok(file)
     }
 
+    /// Checks the settings for a command that rolls them out, and returns its warnings.
+    ///
+    /// # Errors
+    /// kvnode cannot start with them.
+    pub(crate) fn check_node_settings(&self) -> Result<Vec<String>, CommandError> {
+        let Some(settings) = &self.node_settings else { return Ok(Vec::new()) };
+        let parsed = spec::parse_with_node_settings(&self.text, node_settings::find_start_problem);
+        parsed.map_err(|error| invalid_file_error(&self.path, &error))?;
+        Ok(node_settings::warnings(settings))
+    }
+
     /// Returns its name for messages.
     pub(crate) fn name(&self) -> String {
         describe(&self.path)

@@ -14,6 +14,7 @@ use crate::state::read_bounded;
 /// The first line of a file with declared settings. It also keeps the file from being empty, which AWS would ignore.
 const DECLARED_HEADER: &str = "# node_settings of cluster.yaml\n";
 pub(crate) const MAX_CONFIG_BYTES: u64 = 256 * 1024;
+const LOG_FILTER: &str = "log-filter";
 /// The names of the setting that the key `engine` of cluster.yaml decides.
 const ENGINE_SETTINGS: [&str; 2] = ["storage-engine", "engine"];
 /// Settings that conflict with the addresses and certificates that kvctl gives a node.
@@ -33,12 +34,27 @@ pub(crate) fn find_problem(name: &str, value: &str) -> Option<String> {
         return Some("use only printable ASCII, without {{, {% or {#".to_owned());
     }
 
+    // Release 0.7.0 accepted any filter, and commands such as `down` must still read such a file.
+    if name == LOG_FILTER && !value.is_empty() {
+        return None;
+    }
+
     let mut raw_settings = RawSettings::default();
     raw_settings.set("data-dir", vec!["unused".to_owned()], SettingLocation::Absent);
     let mut errors = Vec::new();
     collect_settings("", &format!("{} = {}", quote(name), quote(value)), &mut raw_settings, &mut errors);
     let errors = config::parse::parse(&raw_settings, errors).err()?;
     errors.into_iter().next().map(|error| error.problem)
+}
+
+/// Describes a setting that [`find_problem`] lets pass, although kvnode cannot start with it.
+pub(crate) fn find_start_problem(name: &str, value: &str) -> Option<String> {
+    config::log_filter::parse(value).err().filter(|_| name == LOG_FILTER)
+}
+
+/// Describes the values that kvnode accepts, but that are probably mistakes.
+pub(crate) fn warnings(settings: &NodeSettings) -> Vec<String> {
+    settings.get(LOG_FILTER).map(|filter| config::log_filter::warnings(filter)).unwrap_or_default()
 }
 
 /// JSON supplies the quotes and escapes, which TOML and YAML share.

@@ -138,7 +138,7 @@ impl UnsafeReason {
 
 /// Returns the remedy for a node that does not respond, where the cause is not known.
 pub(crate) fn silent_node_remedy(node: &NodeName) -> String {
-    format!("start {node}: kvctl node start {node}; if its machine or disk is gone: kvctl cluster up")
+    format!("start {node}: kvctl node start {node}; if it is lost: kvctl cluster up")
 }
 
 const fn plural_suffix(count: u64) -> &'static str {

@@ -97,7 +97,7 @@ fn down_node_is_reported_with_its_quorum_impact() {
     assert_eq!(
         blocking_messages(&observation, &["b1"]),
         [
-            "a2 does not answer: connection refused. start a2: kvctl node start a2; if its machine or disk is gone: kvctl cluster up",
+            "a2 does not answer: connection refused. start a2: kvctl node start a2; if it is lost: kvctl cluster up",
             "1 partition would have 1 of 3 replicas without b1 and needs 2 (a2 is already unavailable). \
              bring a2 back first; see: kvctl cluster status",
         ]

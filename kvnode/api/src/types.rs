@@ -518,9 +518,16 @@ pub struct VersionDocument {
 pub enum Outcome {
     /// The operation was not applied and never will be, so it is safe to retry.
     NotApplied,
-    /// The operation may have been applied. Read the key before retrying one that is not idempotent.
+    /// The operation may have been applied, or may still be applied later, so a read proves nothing. Repeat it only with
+    /// the same idempotency key, or if applying it twice does no harm. A plain put or delete that is applied later can
+    /// overwrite a newer conditional write, or one with an idempotency key.
     Unknown,
 }
+
+/// The advice for [`Outcome::Unknown`], which nodes and kvctl both give.
+#[doc(hidden)]
+pub const UNKNOWN_OUTCOME_ADVICE: &str = "the operation may have been applied, or may still be applied later, so a read \
+    proves nothing; repeat it only with the same idempotency key, or if applying it twice does no harm";
 
 /// An error: RFC 9457 `application/problem+json`, with what a client needs to decide on a retry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

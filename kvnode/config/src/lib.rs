@@ -9,6 +9,8 @@
 pub mod environment;
 pub mod file;
 pub mod flags;
+#[doc(hidden)]
+pub mod log_filter;
 pub mod parse;
 pub mod raw;
 pub mod units;

@@ -12,6 +12,7 @@ use protocol::id::NodeName;
 use protocol::key::Partitioner;
 use protocol::register::replicas::MAX_REPLICAS;
 
+use super::log_filter;
 use super::raw::{ConfigError, RawSettings, SettingLocation};
 use super::units::{
     parse_bytes, parse_certificate_host, parse_duration, parse_ip, parse_network, parse_seed, split_list,
@@ -108,7 +109,8 @@ impl SettingsParser<'_> {
             limits: self.limits(),
             drain_timeout: self.duration("drain-timeout", Duration::from_secs(10)),
             log: LogSettings {
-                filter: self.text("log-filter").unwrap_or_else(|| "info".to_owned()),
+                filter: self
+                    .value("log-filter", "info".to_owned(), |text| log_filter::parse(text).map(|_| text.to_owned())),
                 json: self.choice("log-format", &[("human", false), ("json", true)]),
             },
         };

@@ -294,9 +294,7 @@ fn error_hint(kind: ApiErrorKind, may_be_applied: bool) -> &'static str {
         OLD_REPLICA => "finish the upgrade of all nodes: 'kvctl cluster status' shows who runs which release",
         WRONG_CLOCK => "use another node, and correct this node's clock; writes without a ttl are still accepted",
         RING_CHANGED | OVERLOADED => "try again in a second, or on another node",
-        _ if may_be_applied => {
-            "the write may or may not have been applied; read the key before you retry a write that is not idempotent"
-        }
+        _ if may_be_applied => kvnode_api::types::UNKNOWN_OUTCOME_ADVICE,
         _ => "try again later, or see 'kvctl cluster status'",
     }
 }

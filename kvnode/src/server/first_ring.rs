@@ -52,7 +52,14 @@ async fn form_ring(node: &Node, config: &Config) {
             Ok(formed) => {
                 return tracing::info!(cluster = %formed.cluster, epoch = %formed.epoch, already = formed.already, "the ring is formed");
             }
-            Err(error @ (BootstrapError::OtherRing { .. } | BootstrapError::Impossible { .. })) => {
+            // Nodes keep their command line when the ring grows or shrinks.
+            Err(BootstrapError::OtherRing { .. }) if node.view().cluster.is_some() => {
+                return tracing::info!("the ring exists already, so this node does not bootstrap one");
+            }
+            Err(error @ BootstrapError::OtherRing { .. }) => {
+                return tracing::warn!(%error, "--bootstrap has no effect, because other nodes already have a ring");
+            }
+            Err(error @ BootstrapError::Impossible { .. }) => {
                 return tracing::error!(%error, "no ring was formed, and the bootstrap will not be retried");
             }
             Err(error) => tracing::info!(%error, "no ring yet"),

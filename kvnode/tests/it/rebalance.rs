@@ -95,6 +95,16 @@ async fn a_cluster_grows_and_its_first_nodes_leave_under_load() {
         let wrong = find_mismatches(&cluster.client(index), &expected, consistency_one()).await;
         assert!(wrong.is_empty(), "{} of {} are missing: {:?}", wrong.len(), expected.len(), wrong.first());
     }
+
+    // A command line that names an earlier ring is no error.
+    cluster.kill(3);
+    cluster.extra_flags = vec!["--bootstrap=a2,b1,c1".to_owned()];
+    cluster.start_node(3);
+    eventually("a2 skips the bootstrap", WAIT_TIMEOUT, async || {
+        let log = cluster.nodes[3].output();
+        if log.contains("the ring exists already") && !log.contains("no ring was formed") { Ok(()) } else { Err(log) }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

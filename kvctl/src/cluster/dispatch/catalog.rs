@@ -4,6 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use infra::topology::Topology;
+use kvnode_runtime::memory;
+
 use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::cluster::health::machine_checks::{self, MachineUse};
 use crate::cluster::health::{remote, token_expiry};
@@ -16,6 +19,7 @@ use crate::cluster::{aws, hosts, local};
 use crate::context::{ClusterContext, Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::provider::hosts::cluster_state;
+use crate::provider::node_settings;
 use crate::session::Session;
 use crate::state::ClusterDir;
 
@@ -86,7 +90,8 @@ pub(crate) async fn run_doctor_checks(
     let usage = if !local_dirs.is_empty() {
         // For a cluster without a recorded kvnode binary, kvctl must find one on this machine.
         let searches_binary = !local_dirs.iter().all(has_own_binary);
-        MachineUse::LocalNodes { searches_binary }
+        let caches = local_dirs.iter().map(|dir| declared_caches(dir).unwrap_or_else(memory::cache_alone));
+        MachineUse::LocalNodes { searches_binary, cache_bytes: caches.max().unwrap_or_default() }
     } else if on_hosts.is_empty() && in_aws.is_empty() && remotes.is_empty() {
         MachineUse::FirstCluster
     } else {
@@ -120,6 +125,15 @@ pub(crate) async fn run_doctor_checks(
 fn has_own_binary(dir: &ClusterDir) -> bool {
     let Ok(Some(saved)) = dir.load() else { return false };
     saved.program.is_some_and(|binary| binary.is_file())
+}
+
+/// Returns the sum of a local cluster's page caches, if its settings give their size.
+fn declared_caches(dir: &ClusterDir) -> Option<u64> {
+    let saved = dir.load().ok()??;
+    let settings = node_settings::read(&saved.config?).ok()?;
+    let each = config::units::parse_bytes(settings.get("cache-size")?).ok()?;
+    let nodes = Topology::parse(saved.draft).ok()?.nodes().len();
+    Some(each.saturating_mul(nodes as u64))
 }
 
 /// Returns the clusters known only by their API: remote contexts, and any given on the command line.

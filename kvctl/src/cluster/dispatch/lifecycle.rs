@@ -23,6 +23,7 @@ const NO_SAVED_PLANS_HINT: &str = "for other clusters, up makes a new plan each 
 /// Shows what [`up`] would do.
 pub(crate) async fn plan(session: &Session, target: &Target, options: &PlanOptions) -> Result<Exit, CommandError> {
     let provider = target.provider()?;
+    check_node_settings(session, target)?;
     warn_of_unused_settings(session, target);
     let aws_only = [
         (options.out.is_some(), "--out", NO_SAVED_PLANS_HINT),
@@ -34,6 +35,14 @@ pub(crate) async fn plan(session: &Session, target: &Target, options: &PlanOptio
         Provider::Hosts => hosts::plan(session, &target.request, options).await,
         Provider::Aws => aws::plan(session, &target.request, options).await,
     }
+}
+
+fn check_node_settings(session: &Session, target: &Target) -> Result<(), CommandError> {
+    let Some(file) = &target.request.file else { return Ok(()) };
+    for warning in file.check_node_settings()? {
+        session.ui.warn(format!("warning: {warning}"));
+    }
+    Ok(())
 }
 
 /// Runs one step of the Terraform engine.
@@ -59,6 +68,9 @@ pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) 
     session.starts_empty = options.start_empty;
 
     let provider = target.provider()?;
+    if !options.repair_only {
+        check_node_settings(&session, target)?;
+    }
     warn_of_unused_settings(&session, target);
     if !options.dry_run {
         // Start nothing that could not be recorded.

@@ -79,6 +79,9 @@ pub(crate) async fn rolling_restart(
     target: &Target,
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
+    if target.source == TargetSource::Name && target.request.file.is_none() {
+        refuse_node_as_cluster(session, target, "to restart only that node: kvctl rolling-restart")?;
+    }
     require_admin_token(session, target)?;
     let provider = target.provider()?;
     if options.patch.is_some() && provider != Provider::Hosts {
@@ -159,7 +162,7 @@ pub(crate) async fn logs(
     sink: LogSink<'_>,
 ) -> Result<(), CommandError> {
     if target.source == TargetSource::Name {
-        refuse_node_as_cluster(session, target)?;
+        refuse_node_as_cluster(session, target, "to see its log: kvctl logs")?;
     }
     match target.provider()? {
         Provider::Local => local::logs(session, &target.request, options, sink).await,
@@ -168,8 +171,8 @@ pub(crate) async fn logs(
     }
 }
 
-/// Fails if the target's name is no cluster, but a node of the selected one.
-fn refuse_node_as_cluster(session: &Session, target: &Target) -> Result<(), CommandError> {
+/// Fails if the target's name is no cluster, but a node of the selected one. `advice` ends in a command that takes `--node`.
+fn refuse_node_as_cluster(session: &Session, target: &Target, advice: &str) -> Result<(), CommandError> {
     let name = &target.request.label;
     // The lookups below must not change which cluster the command's hints name.
     let session = &session.detached();
@@ -183,7 +186,7 @@ fn refuse_node_as_cluster(session: &Session, target: &Target) -> Result<(), Comm
         return Ok(());
     }
 
-    let hint = session.ui.caller.complete(&format!("to see its log: kvctl logs --node {name}"));
+    let hint = session.ui.caller.complete(&format!("{advice} --node {name}"));
     Err(CommandError::usage(format!("{name} is a node, not a cluster")).hint(hint))
 }
 

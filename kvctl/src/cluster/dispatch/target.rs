@@ -22,6 +22,7 @@ pub(crate) struct Target {
     pub(crate) request: ClusterRequest,
     pub(super) source: TargetSource,
     pub(super) location: Location,
+    has_endpoint_flag: bool,
 }
 
 /// How this machine knows a target.
@@ -70,7 +71,10 @@ impl Target {
             (ClusterRequest::recorded(&label), Location::ApiOnly(Box::new(context)))
         };
         let request = ClusterRequest { file: file.map(Box::new), layout: arguments.layout.clone(), ..request };
-        Ok((Self { request, source: selection.source, location }, selection))
+        Ok((
+            Self { request, source: selection.source, location, has_endpoint_flag: input.has_endpoint_flag },
+            selection,
+        ))
     }
 
     /// Returns the target of a command whose properties declare one.
@@ -85,8 +89,24 @@ impl Target {
     pub(super) fn provider(&self) -> Result<Provider, CommandError> {
         match self.location {
             Location::Managed(provider) => Ok(provider),
+            Location::ApiOnly(_) if self.source == TargetSource::Endpoint => Err(self.endpoint_error()),
             Location::ApiOnly(_) => Err(api_only_error(&self.request.label)),
         }
+    }
+
+    /// This machine may well manage the cluster, and the variable may have been exported for an application.
+    fn endpoint_error(&self) -> CommandError {
+        let (setting, remedy) = if self.has_endpoint_flag {
+            ("--endpoint", "leave it out")
+        } else {
+            ("KVCTL_ENDPOINT", "unset KVCTL_ENDPOINT, or add --context NAME")
+        };
+        let message = format!(
+            "{setting} selects a cluster only by its API, but this command needs its state directory or its hosts"
+        );
+        CommandError::usage(message)
+            .hint(format!("nothing was changed; if this machine has created the cluster, {remedy}"))
+            .hint("otherwise, run the command on the machine that did")
     }
 
     /// Like [`Self::provider`], for a caller that needs only the error.

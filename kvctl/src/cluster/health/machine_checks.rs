@@ -28,8 +28,9 @@ const EARLIEST_PLAUSIBLE_TIME: u64 = 1_767_225_600;
 pub(crate) enum MachineUse {
     /// It knows no cluster yet, so the next step is probably a local one on the default ports.
     FirstCluster,
-    /// It runs nodes. `searches_binary` is false if every cluster has recorded its own kvnode.
-    LocalNodes { searches_binary: bool },
+    /// It runs nodes. `searches_binary` is false if every cluster has recorded its own kvnode. `cache_bytes` is the
+    /// largest sum of page caches in one cluster.
+    LocalNodes { searches_binary: bool, cache_bytes: u64 },
     /// All its clusters run elsewhere.
     Operator,
 }
@@ -59,8 +60,9 @@ pub(crate) fn check_machine(session: &Session, usage: MachineUse) -> Vec<DoctorC
 
 /// Checks what only a machine that runs local nodes needs.
 fn check_node_requirements(session: &Session, usage: MachineUse) -> Vec<DoctorCheck> {
-    let mut checks = vec![check_open_files(), check_disk(&session.settings.state_dir), check_memory()];
-    let must_find_daemon = matches!(usage, MachineUse::FirstCluster | MachineUse::LocalNodes { searches_binary: true });
+    let mut checks = vec![check_open_files(), check_disk(&session.settings.state_dir), check_memory(usage)];
+    let must_find_daemon =
+        matches!(usage, MachineUse::FirstCluster | MachineUse::LocalNodes { searches_binary: true, .. });
     if must_find_daemon {
         checks.push(check_daemon(session));
     }
@@ -141,9 +143,12 @@ fn check_disk(state_dir: &Path) -> DoctorCheck {
         .with_fix(format!("nodes refuse writes when less than {} is free; free some disk space", format_bytes(floor)))
 }
 
-fn check_memory() -> DoctorCheck {
+fn check_memory(usage: MachineUse) -> DoctorCheck {
     let usable = format_bytes(kvnode_runtime::memory::usable());
-    let total_page_cache = format_bytes(kvnode_runtime::memory::cache_alone());
+    let total_page_cache = format_bytes(match usage {
+        MachineUse::LocalNodes { cache_bytes, .. } => cache_bytes,
+        MachineUse::FirstCluster | MachineUse::Operator => kvnode_runtime::memory::cache_alone(),
+    });
     let found = format!("{usable}, of which a cluster's nodes use {total_page_cache} for their page caches");
     DoctorCheck::new("memory", CheckGrade::Ok, found)
 }
@@ -228,7 +233,7 @@ mod tests {
             check_kernel(),
             check_open_files(),
             check_disk(Path::new("/nowhere/at/all")),
-            check_memory(),
+            check_memory(MachineUse::FirstCluster),
             check_clock(),
         ] {
             assert!(!check.found.is_empty(), "{}", check.check);

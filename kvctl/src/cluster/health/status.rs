@@ -472,12 +472,17 @@ fn rows_in_layout_order(
 
 /// Overrides a row's state, pid and uptime with what this machine has observed of the node's process.
 fn with_process(row: NodeStatusRow, observed: Option<&ObservedProcess>) -> NodeStatusRow {
-    let state = observed.and_then(verdict::process_state).map_or(row.state, str::to_owned);
+    // Just after a process has ended, its peers still report how long it has run.
+    let is_down_for_peers = ["dead", "stopped", "suspect"].contains(&row.state.as_str());
+    let own_state = observed.and_then(verdict::process_state);
+    let has_just_ended = matches!(own_state, Some("dead" | "stopped")) && !is_down_for_peers;
+
+    let state = own_state.map_or(row.state, str::to_owned);
     let (pid, seconds) = match observed {
         // A pid of 0 means that the pid is not known.
         Some(ObservedProcess::Running { pid, age, .. }) if *pid > 0 => (Some(*pid), Some(age.as_secs())),
         Some(ObservedProcess::Unrecorded { pid }) => (Some(*pid), row.seconds),
-        _ => (row.pid, row.seconds),
+        _ => (row.pid, row.seconds.filter(|_| !has_just_ended)),
     };
     NodeStatusRow { pid, state, seconds, ..row }
 }

@@ -25,7 +25,7 @@ use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::node_settings::SettingsRollout;
 use crate::cluster::lifecycle::startup::ClusterStartup;
 use crate::cluster::lifecycle::up_report::{UpNodeReport, UpReport};
-use crate::cluster::lifecycle::{certificates, partitions, save_context};
+use crate::cluster::lifecycle::{certificates, first_use, partitions, save_context};
 use crate::cluster::options::UpOptions;
 use crate::cluster::request::ClusterRequest;
 use crate::cluster::ring::resize::RingResizer;
@@ -474,15 +474,13 @@ fn render_report(target: &HostsTarget, changed: bool) -> String {
     let cluster = &context.cluster;
     let nodes = topology.nodes().len();
     let zones = topology.zone_count();
-    let endpoint = context.endpoints.first().cloned().unwrap_or_default();
-    let ca_file = quote_path(&context.ca_file);
-    let token_file = quote_path(&context.token_file);
     [
-        format!("Cluster {cluster} {state}: {} in {}; {tolerance}.\n", pluralize(nodes, "host"), pluralize(zones, "zone")),
         format!(
-            "  use it    curl --cacert {ca_file} -H \"Authorization: Bearer $(cat {token_file})\" -X PUT -d world {endpoint}/v1/kv/hello"
+            "Cluster {cluster} {state}: {} in {}; {tolerance}.\n",
+            pluralize(nodes, "host"),
+            pluralize(zones, "zone")
         ),
-        "            kvctl kv get hello".to_owned(),
+        first_use::render(&context),
         "  see it    kvctl cluster status        kvctl ring show".to_owned(),
         "  roll it   kvctl rolling-restart --dry-run".to_owned(),
         "  stop it   kvctl cluster down          (data stays; --delete-data removes it)".to_owned(),

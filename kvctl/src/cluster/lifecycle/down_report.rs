@@ -62,7 +62,7 @@ pub(crate) fn print_report(session: &Session, document: &DownReport) -> Result<E
     let data = if document.data_deleted {
         "its data was deleted.".to_owned()
     } else if document.data_kept.is_empty() {
-        "its data is kept; to start it again: kvctl cluster up".to_owned()
+        "its data is kept\n  to start it again: kvctl cluster up".to_owned()
     } else {
         let places: Vec<String> = document.data_kept.iter().map(KeptData::to_string).collect();
         format!("it was removed, but data stays in {}.", places.join(", "))

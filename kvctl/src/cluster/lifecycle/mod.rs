@@ -8,6 +8,7 @@
 pub(super) mod certificates;
 pub(super) mod deadline;
 pub(super) mod down_report;
+pub(crate) mod first_use;
 pub(crate) mod listing;
 pub(super) mod lost_data;
 pub(crate) mod node_settings;

@@ -7,9 +7,8 @@ use std::time::Instant;
 use infra::topology::TopologyNode;
 
 use super::target::LocalTarget;
-use crate::advice::quote_path;
-use crate::cluster::lifecycle::save_context;
 use crate::cluster::lifecycle::up_report::{UpNodeReport, UpReport};
+use crate::cluster::lifecycle::{first_use, save_context};
 use crate::context::ClusterContext;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -47,15 +46,11 @@ fn render_report(
 ) -> String {
     let mut text = render_summary(target, context, changed);
 
-    let endpoint = context.endpoints.first().cloned().unwrap_or_default();
-    text.push_str(&format!(
-        "  use it    curl --cacert {} -H \"Authorization: Bearer $(cat {})\" -X PUT -d world {endpoint}/v1/kv/hello\n            kvctl kv get hello\n",
-        quote_path(&context.ca_file),
-        quote_path(&context.token_file),
-    ));
+    text.push_str(&first_use::render(context));
+    text.push('\n');
     text.push_str("  see it    kvctl cluster status        kvctl dashboard     (in the browser)\n");
     if let Some((name, Some(pid))) = first_node {
-        text.push_str(&format!("  break it  kill -9 {pid}              kvctl cluster up    (brings {name} back)\n"));
+        text.push_str(&format!("  break it  kill -9 {pid:<19} kvctl node start {name} (brings it back)\n"));
     }
     text.push_str("  stop it   kvctl cluster down          (data stays; --delete-data removes it)");
     text

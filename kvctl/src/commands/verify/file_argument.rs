@@ -106,7 +106,16 @@ pub(super) fn check_file_hint(path: &Path) -> String {
     format!("to check that file: kvctl verify sg-rules {}", quote_path(path))
 }
 
-/// Parses the group of checks, and says where a file belongs that was given in its place.
+/// Whether a word could name a cluster, and is neither the start nor a misspelling of a group of checks. clap's own
+/// measure takes `local` for `load-balancer`.
+fn is_rather_a_cluster(word: &str) -> bool {
+    const MAX_TYPOS: usize = 2;
+    let is_close = |topic: &str| topic.starts_with(word) || strsim::damerau_levenshtein(topic, word) <= MAX_TYPOS;
+    let mut topics = TopicParser.possible_values().into_iter().flatten();
+    word.parse::<ClusterName>().is_ok() && !topics.any(|topic| is_close(topic.get_name()))
+}
+
+/// Parses the group of checks, and says where a file or a cluster belongs that was given in its place.
 #[derive(Clone)]
 pub(super) struct TopicParser;
 
@@ -122,6 +131,10 @@ impl TypedValueParser for TopicParser {
         EnumValueParser::<TopicArg>::new().parse_ref(command, argument, value).map_err(|mut error| {
             if Path::new(value).exists() {
                 let tip = check_file_hint(Path::new(value)).into();
+                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
+            } else if let Some(name) = value.to_str().filter(|word| is_rather_a_cluster(word)) {
+                let tip = format!("to check the cluster {name}: kvctl verify all {name}").into();
+                error.remove(ContextKind::SuggestedValue);
                 error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
             }
             error

@@ -360,7 +360,9 @@ fn batch_table(observation: &ClusterObservation, batches: &[QuorumImpact]) -> St
         let zone = zone.map(ToString::to_string).unwrap_or_default();
         let replicas_left = format!("{} of {}", batch.left.len(), batch.of);
         let partitions = batch.partitions.to_string();
-        [(index + 1).to_string(), names(&batch.nodes), zone, partitions, replicas_left, names(&batch.left)]
+        let mut left = batch.left.clone();
+        left.sort();
+        [(index + 1).to_string(), names(&batch.nodes), zone, partitions, replicas_left, names(&left)]
     };
     let rows: Vec<[String; 6]> = batches.iter().enumerate().map(row).collect();
     draw_table(["order", "nodes", "zone", "partitions", "replicas left", "worst partition"], &rows)
@@ -400,7 +402,7 @@ mod tests {
             let lines = refusal_lines(RollPurpose::RollingRestart, &reasons);
             lines.into_iter().filter(|line| line.contains("kvctl")).collect::<Vec<_>>()
         };
-        assert_eq!(remedies("a1"), ["start a1: kvctl node start a1; if its machine or disk is gone: kvctl cluster up"]);
+        assert_eq!(remedies("a1"), ["start a1: kvctl node start a1; if it is lost: kvctl cluster up"]);
         assert_eq!(remedies("c1").len(), 2);
     }
 
@@ -413,7 +415,7 @@ mod tests {
         let away = UnsafeReason::Silent { node: name("a1"), why: "its process 41233 is gone".to_owned() };
         insta::assert_snapshot!(rendered(&[], &RollOutcome::Refused { reasons: vec![away.clone()] }), @r"
         REFUSED  a1 does not answer: its process 41233 is gone
-                 start a1: kvctl node start a1; if its machine or disk is gone: kvctl cluster up
+                 start a1: kvctl node start a1; if it is lost: kvctl cluster up
                  nothing was changed
         exit 13
         ");

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwapOption;
 use http::HeaderValue;
 use kvnode_api::limits::MAX_ISSUE_AGE_SECONDS;
+use kvnode_api::types::UNKNOWN_OUTCOME_ADVICE;
 use protocol::register::retries::EARLIEST_SECONDS;
 
 use crate::api::problem::{ApiError, INVALID_HEADER, STALE_REQUEST};
@@ -116,12 +117,12 @@ fn check_range(Issued { seconds, source }: Issued, now: u64) -> Result<(), ApiEr
         TimeSource::Header => "send the request again with this response's kv-time",
         TimeSource::Uuid => "correct the client's clock and use a new UUID",
     };
-    let mut hint =
-        format!("this attempt changed nothing; if every attempt got this error, {fix}, and otherwise read the key");
+    let mut hint = format!("this attempt changed nothing; if every attempt got this error, {fix}");
     // An old UUID may be the id of a job that was queued long ago. With a prefix, it is no longer read as a time.
     if source == TimeSource::Uuid && seconds < now {
         hint += "; to use the id of a job, send it as job-ID, whose retries are recognized for 60 s";
     }
+    hint += &format!("; if an earlier attempt got no such error, {UNKNOWN_OUTCOME_ADVICE}");
     Err(ApiError::new(STALE_REQUEST, detail).with_outcome(Outcome::Unknown).with_hint(hint))
 }
 

@@ -165,7 +165,7 @@ impl PutKind {
     request_body(content = inline(openapi::RawValue), content_type = "application/octet-stream",
         description = "The value, at most 1 MiB. Any Content-Type is accepted and stored, as is Content-Encoding"),
     responses(
-    (status = 201, description = "Durable; the key held no value before",
+    (status = 201, description = "Durable; the put found no earlier value. Racing plain puts can all get this status, so to create a key only once, send `If-None-Match: *`",
      headers(("etag" = String, description = "Version of the value, quoted"), ("kv-epoch" = u64, description = "Ring epoch"),
              ("kv-acks" = String, description = "Durability receipt: `replicas=3/3; zones=3`"))),
     (status = 204, description = "Durable; a value was replaced",

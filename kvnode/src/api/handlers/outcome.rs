@@ -3,6 +3,7 @@
 //! It imports no handler.
 
 use http::header;
+use kvnode_api::types::UNKNOWN_OUTCOME_ADVICE;
 use protocol::id::EpochNumber;
 use protocol::key::Key;
 use protocol::stamp::Stamp;
@@ -137,9 +138,9 @@ pub(super) fn reused_key_error() -> ApiError {
 /// Returns the error for a write that cannot be distinguished from a retry. A 412 could deny an attempt that was applied.
 fn forgotten_error() -> ApiError {
     let detail = "the key has changed too often for the replicas to know whether this write was already applied";
-    ApiError::new(FORGOTTEN, detail).with_outcome(Outcome::Unknown).with_hint(
-        "read the key before you write again; on busy keys, send a new version 7 UUID in idempotency-key, or kv-issued",
-    )
+    ApiError::new(FORGOTTEN, detail).with_outcome(Outcome::Unknown).with_hint(format!(
+        "{UNKNOWN_OUTCOME_ADVICE}; for later writes to busy keys, send a version 7 UUID in idempotency-key, or kv-issued"
+    ))
 }
 
 /// Returns the ETag of an applied update, or the error of a rejected one. `if_match` is the request's header, which

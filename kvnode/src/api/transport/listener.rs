@@ -26,31 +26,26 @@ const MAX_SOCKET_BACKLOG_BYTES: u32 = 256 << 10;
 #[derive(Debug)]
 pub struct ReservedPort {
     socket: TcpSocket,
-    address: SocketAddr,
 }
 
-/// Binds an address without listening. An error includes the address.
+/// Binds an address without listening.
 pub fn reserve(address: SocketAddr) -> io::Result<ReservedPort> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
-    socket.bind(address).map_err(|error| error_with_address(address, &error))?;
-    Ok(ReservedPort { socket, address })
+    socket.bind(address)?;
+    Ok(ReservedPort { socket })
 }
 
 impl ReservedPort {
-    /// Starts listening. An error includes the address.
+    /// Starts listening.
     pub fn listen(self) -> io::Result<TcpListener> {
-        self.socket.listen(BACKLOG).map_err(|error| error_with_address(self.address, &error))
+        self.socket.listen(BACKLOG)
     }
 }
 
-/// Binds an address and starts listening. An error includes the address.
+/// Binds an address and starts listening.
 pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     reserve(address)?.listen()
-}
-
-fn error_with_address(address: SocketAddr, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("{address}: {error}"))
 }
 
 /// Passes each connection to `admit` until `closing` resolves, and then drains the backlog. Clients in the backlog are
