@@ -6,8 +6,9 @@ use std::path::Path;
 
 use base64::Engine;
 use serde_json::{Value, json};
+use testkit::run::KvctlRun;
 
-use crate::harness::{AwsTestBed, DOWN, KvctlRun, OPERATOR_ACCESS_KEY, UP};
+use crate::harness::{AwsTestBed, DOWN, OPERATOR_ACCESS_KEY, UP};
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
 const CLUSTER_BUCKET: &str = "kvstore-dev-artifacts-123456789012-us-east-1";

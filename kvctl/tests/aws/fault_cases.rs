@@ -8,8 +8,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use testkit::run::KvctlRun;
+
 use crate::faults::{ExpectedOutcome, FaultCase, FaultPhase, all_faults, random_transient_faults};
-use crate::harness::{AwsTestBed, DOWN, KvctlRun, UP, fast_delays};
+use crate::harness::{AwsTestBed, DOWN, UP, fast_delays};
 use crate::network::reference_lines;
 use crate::proxy::Trigger;
 use crate::sample::pick_evenly;
@@ -167,15 +169,15 @@ fn check_mixture(bed: &AwsTestBed, seed: u64, stats: &MixtureStats) {
         bed.proxy.reset(rules, seed);
         bed.client().configure(&settings);
         let run = bed.kvctl(line);
-        assert!(run.exit.is_some_and(|code| ACCEPTED_EXIT_CODES.contains(&code)), "seed {seed}: {run}");
-        let reported = run.exit == Some(0) || run.stderr.contains("again");
+        assert!(ACCEPTED_EXIT_CODES.contains(&run.exit), "seed {seed}: {run}");
+        let reported = run.exit == 0 || run.stderr.contains("again");
         assert!(reported, "seed {seed}: it does not say how to go on: {run}");
         stats.faults.fetch_add(bed.proxy.hits().iter().sum(), Ordering::Relaxed);
-        let counter = if run.exit == Some(0) { &stats.converged } else { &stats.failed };
+        let counter = if run.exit == 0 { &stats.converged } else { &stats.failed };
         counter.fetch_add(1, Ordering::Relaxed);
         bed.client().configure(&default_settings());
         let again = bed.kvctl_with(line, Vec::new(), 0);
-        assert_eq!(again.exit, Some(0), "seed {seed}: first {run}\nthen {again}");
+        assert_eq!(again.exit, 0, "seed {seed}: first {run}\nthen {again}");
         bed.inventory().assert_lines(&desired, &format!("seed {seed}: first {run}\nthen {again}"));
     }
 }

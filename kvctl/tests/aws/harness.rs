@@ -2,13 +2,13 @@
 //!
 //! kvctl runs in a cleared environment, with no profile or metadata service, and is restricted to a loopback endpoint.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use kvnode_runtime::clock;
 use serde_json::{Value, json};
+use testkit::run::{KILLED, KvctlRun};
 
 use crate::client::{EmulatorClient, REGION};
 use crate::emulator::{self, EmulatorLease};
@@ -40,35 +40,6 @@ pub(crate) struct AwsTestBed {
     lease: EmulatorLease,
     pub(crate) proxy: FaultProxy,
     home: tempfile::TempDir,
-}
-
-/// The result of one kvctl run.
-#[derive(Debug, Clone)]
-pub(crate) struct KvctlRun {
-    /// The exit code; `None` if a signal killed the process.
-    pub(crate) exit: Option<i32>,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
-    pub(crate) took: Duration,
-}
-
-impl fmt::Display for KvctlRun {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Omit the plan and the successful steps, which fill pages.
-        let reported =
-            |line: &&str| !line.starts_with("  create") && !line.starts_with("  delete") && !line.contains('✔');
-        let stderr: Vec<&str> = self.stderr.lines().filter(reported).collect();
-        write!(f, "{}{}\nexit {:?} after {:.1?}", self.stdout, stderr.join("\n"), self.exit, self.took)
-    }
-}
-
-impl KvctlRun {
-    /// Asserts the exit code.
-    #[track_caller]
-    pub(crate) fn exits(&self, code: i32) -> &Self {
-        assert_eq!(self.exit, Some(code), "{self}");
-        self
-    }
 }
 
 impl AwsTestBed {
@@ -194,10 +165,9 @@ impl AwsTestBed {
         let exit = wait_or_kill(&mut child, began + RUN_TIMEOUT);
         let read = |path: &Path| std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         let run = KvctlRun {
-            exit: exit.and_then(|status| status.code()),
+            exit: exit.and_then(|status| status.code()).unwrap_or(KILLED),
             stdout: read(&stdout).unwrap_or_default(),
             stderr: read(&stderr).unwrap_or_default(),
-            took: clock::monotonic_now().duration_since(began),
         };
         assert!(exit.is_some(), "kvctl did not end in {RUN_TIMEOUT:?}\n{run}");
         crate::printed_commands::assert_valid(&run.stdout);

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kvnode_runtime::clock;
+use testkit::wait;
 
 use crate::client::EmulatorClient;
 use crate::emulator;
@@ -92,11 +92,9 @@ impl EmulatedInstance {
 /// Starts all instances and waits until the load balancer finds their nodes healthy.
 pub(crate) fn boot(bed: &AwsTestBed) {
     bed.client().boot(&bed.file("machines").display().to_string());
-    let deadline = clock::monotonic_now() + BOOT_TIMEOUT;
-    while count_healthy_targets(bed.client()) < 3 {
-        assert!(clock::monotonic_now() < deadline, "{}", instance_logs(bed));
-        clock::pause_thread(Duration::from_millis(200));
-    }
+    wait::until(BOOT_TIMEOUT, || {
+        (count_healthy_targets(bed.client()) >= 3).then_some(()).ok_or_else(|| instance_logs(bed))
+    });
 }
 
 /// Returns the last log lines of every instance, for failure messages.

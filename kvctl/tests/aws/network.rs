@@ -166,7 +166,7 @@ fn saved_plan_ignores_unrelated_changes_and_applies_once() {
 fn non_interactive_up_requires_yes() {
     let Some(bed) = AwsTestBed::start() else { return };
     let run = bed.kvctl_with("cluster up --provider aws", Vec::new(), 0);
-    assert!(matches!(run.exit, Some(2 | 13)), "{run}");
+    assert!(matches!(run.exit, 2 | 13), "{run}");
     assert!(run.stderr.contains("--yes"), "{run}");
     assert_eq!(bed.proxy.changes().len(), 0, "{run}");
 }

@@ -11,10 +11,11 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 
 use kvnode_api::tokens::{Role, Token, Tokens};
-use kvnode_runtime::clock;
 use serde_json::{Value, json};
+use testkit::run::KvctlRun;
+use testkit::wait;
 
-use crate::harness::{AwsTestBed, KvctlRun, UP};
+use crate::harness::{AwsTestBed, UP};
 use crate::instances::{
     EmulatedInstance, bed_with_node_addresses, boot, install_plugin, instance_logs, write_daemon_wrapper,
 };
@@ -33,7 +34,7 @@ fn cluster_dir(bed: &AwsTestBed) -> PathBuf {
 }
 
 /// Lists keys on every node with the given token file, and returns the exit codes.
-fn list_with_token(bed: &AwsTestBed, token: &str) -> BTreeSet<Option<i32>> {
+fn list_with_token(bed: &AwsTestBed, token: &str) -> BTreeSet<i32> {
     let list_keys =
         |address: &str| bed.kvctl(&format!("kv list --endpoint https://{address}:8080 --token-file {token}")).exit;
     ["10.0.0.11", "10.0.32.11", "10.0.64.11"].map(list_keys).into()
@@ -57,11 +58,9 @@ fn end_sessions(kvctl: u32) {
     };
     let old = plugins();
     assert!(Command::new("kill").args(&old).status().is_ok_and(|status| status.success()), "{old:?}");
-    let deadline = clock::monotonic_now() + Duration::from_secs(120);
-    while plugins().difference(&old).count() < old.len() {
-        assert!(clock::monotonic_now() < deadline, "the tunnels were not reopened");
-        clock::pause_thread(Duration::from_millis(50));
-    }
+    wait::within(Duration::from_secs(120), "the tunnels are reopened", || {
+        plugins().difference(&old).count() >= old.len()
+    });
 }
 
 /// Starts `kvctl dashboard`, ends its first sessions, follows its link and returns the responses.
@@ -97,9 +96,9 @@ fn nodes_in_aws_are_reached_through_session_manager() {
     bed.enforce_policy_parts("read-only operate secrets", "");
 
     let run = bed.kvctl("top -n 1");
-    assert!(run.exit == Some(2) && run.stderr.contains("session-manager-plugin is not installed"), "{run}");
+    assert!(run.exit == 2 && run.stderr.contains("session-manager-plugin is not installed"), "{run}");
     let run = kvctl_with_plugin(&bed, "top -n 1");
-    assert!(run.exit == Some(1) && run.stderr.contains("amazon-ssm-agent"), "no machine has an agent yet: {run}");
+    assert!(run.exit == 1 && run.stderr.contains("amazon-ssm-agent"), "no machine has an agent yet: {run}");
 
     boot(&bed);
     let effect = FaultEffect::Refuse { status: 400, code: "ThrottlingException", message: "Rate exceeded" };
@@ -122,7 +121,7 @@ fn nodes_in_aws_are_reached_through_session_manager() {
     let seen = fetch_dashboard_data(&bed);
     assert_eq!(seen.matches("\"this_node\"").count(), 3, "every node answers the page: {seen}");
     let run = kvctl_with_plugin(&bed, "node shell b1");
-    assert!(run.exit == Some(0) && run.stdout.starts_with("a shell on i-"), "{run}");
+    assert!(run.exit == 0 && run.stdout.starts_with("a shell on i-"), "{run}");
     bed.client().reset();
 }
 
@@ -219,10 +218,10 @@ fn token_cert_and_log_commands_work_without_restart() {
     let processes = read_from_all(&instances, "pid");
 
     let run = bed.kvctl("token create app --role write");
-    assert_eq!(run.exit, Some(0), "{run}\n{}", instance_logs(&bed));
+    assert_eq!(run.exit, 0, "{run}\n{}", instance_logs(&bed));
     assert!(run.stderr.contains("a1, b1, c1 reloaded the tokens"), "{run}");
     std::fs::write(bed.file("app"), &run.stdout).expect("written");
-    assert_eq!(list_with_token(&bed, "app"), [Some(0)].into(), "{}", instance_logs(&bed));
+    assert_eq!(list_with_token(&bed, "app"), [0].into(), "{}", instance_logs(&bed));
 
     bed.kvctl("monitoring watch").exits(0);
     let scraped = std::fs::read_to_string(bed.file("watch/kvstore.yml")).expect("it was written");
@@ -241,9 +240,9 @@ fn token_cert_and_log_commands_work_without_restart() {
     }
     std::fs::write(cluster_dir(&bed).join("tokens"), &list).expect("written");
     bed.kvctl("token revoke app").exits(0);
-    assert_eq!(list_with_token(&bed, "app"), [Some(15)].into(), "it was revoked");
+    assert_eq!(list_with_token(&bed, "app"), [15].into(), "it was revoked");
     std::fs::write(bed.file("last"), token(999).secret_text()).expect("written");
-    assert_eq!(list_with_token(&bed, "last"), [Some(0)].into(), "{}", instance_logs(&bed));
+    assert_eq!(list_with_token(&bed, "last"), [0].into(), "{}", instance_logs(&bed));
     for list in read_from_all(&instances, "etc/kvstore/credentials/tokens") {
         assert_eq!(Tokens::parse(&list).expect("a list").entries().len(), 1001, "no token of root's is left");
     }
@@ -255,17 +254,17 @@ fn token_cert_and_log_commands_work_without_restart() {
     let run = bed.kvctl("token revoke app999");
     run.exits(14);
     assert!(run.stderr.contains("kvctl cluster up"), "{run}");
-    assert_eq!(list_with_token(&bed, "last"), [Some(0)].into(), "nodes go on with what they had");
+    assert_eq!(list_with_token(&bed, "last"), [0].into(), "nodes go on with what they had");
     bed.client().configure(&json!({ "denied": [] }));
     bed.kvctl(UP).exits(0);
-    assert_eq!(list_with_token(&bed, "last"), [Some(15)].into());
+    assert_eq!(list_with_token(&bed, "last"), [15].into());
 
     let certificates = read_from_all(&instances, "etc/kvstore/credentials/certificate.pem");
     bed.kvctl("certs renew --node b1").exits(0);
     let renewed = read_from_all(&instances, "etc/kvstore/credentials/certificate.pem");
     assert_eq!(certificates.iter().zip(&renewed).filter(|(before, after)| before != after).count(), 1);
     let run = bed.kvctl("certs show");
-    assert!(run.exit == Some(0) && run.stdout.matches("days left").count() == 5, "{run}");
+    assert!(run.exit == 0 && run.stdout.matches("days left").count() == 5, "{run}");
 
     let run = bed.kvctl("logs --tail 30 -o jsonl");
     run.exits(0);

@@ -26,7 +26,7 @@ fn rolling_upgrade_runs_through_ssm_agents() {
     let before: Vec<_> = instances.iter().map(EmulatedInstance::state).collect();
     write_daemon_wrapper(&bed.file("next"), 2);
     let run = bed.kvctl("rolling-restart --upgrade next --certs --dwell 0s");
-    assert_eq!(run.exit, Some(0), "{run}\n{}", instance_logs(&bed));
+    assert_eq!(run.exit, 0, "{run}\n{}", instance_logs(&bed));
     assert_eq!(count_healthy_targets(bed.client()), 3, "{run}");
     for (instance, before) in instances.iter().zip(before) {
         let after = instance.state();

@@ -7,6 +7,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use testkit::run::KILLED;
+
 use crate::harness::{AwsTestBed, DOWN, UP};
 use crate::network::reference_lines;
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
@@ -31,18 +33,18 @@ fn count_calls(bed: &AwsTestBed) -> (usize, usize) {
 fn kill_and_resume_up_and_down(bed: &AwsTestBed, up: usize, down: usize) {
     bed.clear();
     let killed = bed.kvctl_with(UP, kill_at_call_rules(up), 0);
-    assert!(killed.exit.is_none() || bed.proxy.hits() == [0], "up was to be killed at call {up}: {killed}");
+    assert!(killed.exit == KILLED || bed.proxy.hits() == [0], "up was to be killed at call {up}: {killed}");
     let again = bed.kvctl_with(UP, Vec::new(), 0);
     let context = format!("up, killed at call {up}, then again: {again}");
-    assert_eq!(again.exit, Some(0), "{context}");
+    assert_eq!(again.exit, 0, "{context}");
     bed.inventory().assert_lines(&reference_lines(), &context);
     assert_eq!(state::stored(bed), (true, 1), "{context}");
 
     let killed = bed.kvctl_with(DOWN, kill_at_call_rules(down), 0);
-    assert!(killed.exit.is_none() || bed.proxy.hits() == [0], "down was to be killed at call {down}: {killed}");
+    assert!(killed.exit == KILLED || bed.proxy.hits() == [0], "down was to be killed at call {down}: {killed}");
     let again = bed.kvctl_with(DOWN, Vec::new(), 0);
     let context = format!("down, killed at call {down}, then again: {again}");
-    assert_eq!(again.exit, Some(0), "{context}");
+    assert_eq!(again.exit, 0, "{context}");
     bed.inventory().assert_lines(&[], &context);
     assert_eq!(state::stored(bed), (false, 0), "{context}");
 }

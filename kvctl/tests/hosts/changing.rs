@@ -39,7 +39,7 @@ pub(crate) fn hosts_are_added_replaced_and_removed(cluster: &HostsCluster) {
 
     resize_to(&operator, &["a1", "a2", "b1", "c1"]);
     operator.write_spec("next.yaml", &["a2", "b1", "c2"]);
-    let plan = operator.run("cluster plan -f next.yaml").expect_err("something would be changed");
+    let plan = operator.run("cluster plan -f next.yaml").fails();
     assert!(plan.contains("out of the ring: ") && plan.contains("its data is deleted too"), "{plan}");
     // Removes a1 and replaces c1.
     resize_to(&operator, &["a2", "b1", "c2"]);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use kvnode_runtime::clock;
 use nix::sched::{CloneFlags, setns};
 use serde_json::json;
+use testkit::wait;
 
 use crate::background::BackgroundKvctl;
 use crate::cluster::{HostsCluster, NODES};
@@ -47,7 +48,8 @@ fn write_spec(cluster: &HostsCluster, settings: &str) {
 fn assert_large_values_are_accepted(cluster: &HostsCluster, expected: [bool; 3]) {
     std::fs::write(cluster.file("large"), "x".repeat(4096)).expect("written");
     let put = |[_, _, address]: [&str; 3]| {
-        HostsOperator::new(cluster).run(&format!("kv put large --file large --endpoint https://{address}:8080")).is_ok()
+        HostsOperator::new(cluster).run(&format!("kv put large --file large --endpoint https://{address}:8080")).exit
+            == 0
     };
     assert_eq!(NODES.map(put), expected);
 }
@@ -55,12 +57,13 @@ fn assert_large_values_are_accepted(cluster: &HostsCluster, expected: [bool; 3])
 /// Powers rebooting machines on again until `is_done` holds.
 #[track_caller]
 fn run_firmware(cluster: &mut HostsCluster, mut is_done: impl FnMut(&HostsCluster) -> bool) {
-    let deadline = clock::monotonic_now() + TIMEOUT;
-    while !is_done(cluster) {
-        assert!(clock::monotonic_now() < deadline, "{:?}", std::fs::read_to_string(cluster.file("roll.log")));
+    wait::until(TIMEOUT, || {
+        if is_done(cluster) {
+            return Ok(());
+        }
         power_on_rebooted(cluster);
-        clock::pause_thread(Duration::from_millis(100));
-    }
+        Err(std::fs::read_to_string(cluster.file("roll.log")).unwrap_or_default())
+    });
 }
 
 fn power_on_rebooted(cluster: &mut HostsCluster) {
@@ -208,8 +211,48 @@ fn reboots_survive_a_kill_and_a_lost_connection(cluster: &mut HostsCluster) {
     assert_eq!(on_each(cluster, BOOT_ID), rebooted);
 }
 
+/// Installs version 1 of two packages, and edits the file of one. Version 2 changes that file, and needs a new package, as
+/// the package of a kernel does.
+const PREPARE_UPGRADE: &str = r#"set -e; mkdir -p /srv/demo; cd /srv/demo; rm -rf /etc/apt/sources.list.d/*
+build() {
+    mkdir -p "$1$2/DEBIAN" "$1$2/etc"
+    echo "version=$2" >"$1$2/etc/$1.conf"
+    echo "/etc/$1.conf" >"$1$2/DEBIAN/conffiles"
+    printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: nobody\nDescription: demo\n%b' "$@" >"$1$2/DEBIAN/control"
+    dpkg-deb --build "$1$2" "$1$2.deb"
+}
+build edited 1 ''; build edited 2 ''; build kernel 1 ''; build kernel 2 'Depends: image\n'; build image 2 ''
+dpkg --install edited1.deb kernel1.deb
+echo mine=1 >>/etc/edited.conf
+for file in *2.deb; do
+    dpkg-deb --field "$file"
+    printf 'Filename: ./%s\nSize: %s\nSHA256: %s\n\n' "$file" "$(stat -c %s "$file")" "$(sha256sum <"$file" | cut -c 1-64)"
+done >Packages
+echo 'deb [trusted=yes] file:/srv/demo ./' >/etc/apt/sources.list"#;
+
+fn manuals_command_installs_a_kernel_and_keeps_an_edit(cluster: &mut HostsCluster) {
+    let mut blocks = testkit::manual("operations/maintenance.md").split("```");
+    let printed = blocks.find(|block| block.contains("apt-get")).expect("the command");
+    let words = crate::lab::run(&["sh", "-c", &format!("kvctl() {{ printf '%s\\0' \"$@\"; }}\n{printed}")]);
+    cluster.host("c1").run(PREPARE_UPGRADE);
+    let boot = cluster.host("c1").run(BOOT_ID);
+
+    let mut command = HostsOperator::new(cluster).command("--yes");
+    command.args(words.split_terminator('\0')).args(["--node", "c1", "--dwell", "0s"]);
+    let mut kvctl = BackgroundKvctl::spawn(&mut command, cluster.file("roll.log"), TIMEOUT);
+    run_firmware(cluster, |_| kvctl.child.try_wait().expect("our child").is_some());
+
+    assert!(kvctl.wait().success(), "{}", kvctl.output());
+    let host = cluster.host("c1");
+    let installed = host.run("dpkg-query --show --showformat '${Version} ${db:Status-Status}, ' edited kernel image");
+    assert_eq!(installed, "2 installed, 2 installed, 2 installed,");
+    assert_eq!(host.run("cat /etc/edited.conf"), "version=1\nmine=1");
+    assert_ne!(host.run(BOOT_ID), boot);
+}
+
 pub(crate) fn run_on_sick_cluster(cluster: &mut HostsCluster) {
     create(cluster, "{max-value-size: 2KiB}");
+    manuals_command_installs_a_kernel_and_keeps_an_edit(cluster);
     started_node_defers_its_reboot(cluster);
     abandoned_patch_takes_no_second_node(cluster);
     stopped_node_starts_with_the_declared_settings(cluster);
@@ -262,7 +305,7 @@ fn abandoned_patch_takes_no_second_node(cluster: &mut HostsCluster) {
 }
 
 fn stopped_node_starts_with_the_declared_settings(cluster: &mut HostsCluster) {
-    run_firmware(cluster, |cluster| HostsOperator::new(cluster).run("node stop b1").is_ok());
+    run_firmware(cluster, |cluster| HostsOperator::new(cluster).run("node stop b1").exit == 0);
     assert!(run(cluster, "cluster status", 10).contains("start b1: kvctl node start b1"));
     write_spec(cluster, "{max-value-size: 64KiB}");
 

@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use testkit::run::KvctlRun;
+
 use crate::cluster::{HostsCluster, path_str};
 use crate::host::LabHost;
 use crate::lab::{run, wait_until};
@@ -73,7 +75,7 @@ struct CheckedOperator<'a> {
 }
 
 impl CheckedOperator<'_> {
-    fn run(&self, line: &str) -> Result<String, String> {
+    fn run(&self, line: &str) -> KvctlRun {
         let result = self.operator.run(line);
         dial(self.cluster, 8443).expect("the web server answers");
         dial(self.cluster, 9100).expect("the exporter answers");
@@ -84,12 +86,12 @@ impl CheckedOperator<'_> {
 
     #[track_caller]
     fn succeeds(&self, line: &str) -> String {
-        self.run(line).unwrap_or_else(|failure| panic!("{failure}"))
+        self.run(line).exits(0).stdout.trim_end().to_owned()
     }
 
     #[track_caller]
     fn fails(&self, line: &str, expected: &str) {
-        assert_contains_all(&self.run(line).expect_err(line), &[expected]);
+        assert_contains_all(&self.run(line).fails(), &[expected]);
     }
 }
 
@@ -175,7 +177,7 @@ pub(crate) fn delete_without_the_disk(cluster: &HostsCluster) {
 fn plan_says_what_would_happen(cluster: &HostsCluster, operator: &CheckedOperator<'_>, spec: &str) {
     let plan = |text: &str| {
         fs::write(cluster.file("plan.yaml"), text).expect("written");
-        operator.run("cluster plan -f plan.yaml").expect_err("there are changes")
+        operator.run("cluster plan -f plan.yaml").fails()
     };
     let shared = plan(spec);
     assert_contains_all(&shared, &["guards only kvstore's ports", "no node exporter", "/usr/local/bin/kvnode exists"]);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use kvctl::bench::connection::LoadTarget;
 use nix::sched::{CloneFlags, setns};
 use serde_json::Value;
+use testkit::run::KvctlRun;
 
 use crate::background::BackgroundKvctl;
 use crate::cluster::{EXTRA_NODES, HostsCluster, NODES};
@@ -55,13 +56,12 @@ impl<'a> HostsOperator<'a> {
         std::fs::write(self.cluster.file(file), text).expect("written");
     }
 
-    /// Runs kvctl inside the machines' network. The error contains its output.
-    pub(crate) fn run(&self, line: &str) -> Result<String, String> {
-        let arguments = self.arguments(line);
-        let result = self.cluster.lab.try_run_inside(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
-        let (Ok(output) | Err(output)) = &result;
-        crate::printed_commands::assert_valid(output);
-        result
+    /// Runs kvctl inside the machines' network.
+    pub(crate) fn run(&self, line: &str) -> KvctlRun {
+        let run = KvctlRun::from(self.command(line).output().expect("kvctl runs"));
+        crate::printed_commands::assert_valid(&run.stdout);
+        crate::printed_commands::assert_valid(&run.stderr);
+        run
     }
 
     /// Like [`Self::run`], in the background. Each wrapper replaces itself, so the child is kvctl.
@@ -146,7 +146,7 @@ impl<'a> HostsOperator<'a> {
 
     #[track_caller]
     pub(crate) fn succeeds(&self, line: &str) -> String {
-        self.run(line).unwrap_or_else(|failure| panic!("{failure}"))
+        self.run(line).exits(0).stdout.trim_end().to_owned()
     }
 
     #[track_caller]
@@ -158,7 +158,7 @@ impl<'a> HostsOperator<'a> {
 
 /// kvctl refuses hosts that already run nodes under another CA.
 pub(crate) fn unmanaged_hosts_are_left_alone(cluster: &HostsCluster) {
-    let refused = HostsOperator::new(cluster).run("cluster up -f cluster.yaml --kvnode kvnode").expect_err("not ours");
+    let refused = HostsOperator::new(cluster).run("cluster up -f cluster.yaml --kvnode kvnode").fails();
     assert!(refused.contains("is a node already"), "{refused}");
 }
 
@@ -193,7 +193,7 @@ pub(crate) fn check_cluster_lifecycle(cluster: &HostsCluster) {
     let (_, same) = operator.drill("node-loss", "b1");
     assert!(!same, "b1 was killed and started");
     // The verdict depends on this machine's speed, so a finding is accepted too.
-    let (Ok(report) | Err(report)) = operator.run("drill pause a1 --for 3s --margin 1s -c 8");
+    let report = operator.run("drill pause a1 --for 3s --margin 1s -c 8").to_string();
     assert!(report.contains("paused (SIGSTOP) and resumed: a1; back in sync") && !report.contains("LOST"), "{report}");
 
     operator.succeeds("cluster down --delete-data --yes");

@@ -85,7 +85,7 @@ pub(crate) fn run_all(cluster: &mut HostsCluster) {
 
 fn unmet_requirements_change_no_host(cluster: &HostsCluster, operator: &HostsOperator<'_>) {
     write_spec(cluster, "ssh_host: 10.0.96.11, ssh_jump: none");
-    let refused = operator.run(UP).expect_err("neither host is ready");
+    let refused = operator.run(UP).fails();
     assert_contains_all(
         &refused,
         &["a1: 10.0.0.21 is not an address of this host", "bastion", "b1: nftables is missing"],
@@ -95,7 +95,7 @@ fn unmet_requirements_change_no_host(cluster: &HostsCluster, operator: &HostsOpe
     }
     cluster.host("b1").run(DNF);
     write_spec(cluster, "own_volume: true");
-    let plan = operator.run("cluster plan -f cluster.yaml").expect_err("there are changes");
+    let plan = operator.run("cluster plan -f cluster.yaml").fails();
     assert_contains_all(
         &plan,
         &["CHANGES", "b1: Rocky Linux 9.4 is not tested", "b1: no repository has the node exporter"],
@@ -104,7 +104,7 @@ fn unmet_requirements_change_no_host(cluster: &HostsCluster, operator: &HostsOpe
 }
 
 fn blocked_ports_are_named_or_tunnelled(cluster: &HostsCluster, operator: &HostsOperator<'_>) {
-    let failed = operator.run(UP).expect_err("the other firewall keeps b1 out");
+    let failed = operator.run(UP).fails();
     assert_contains_all(
         &failed,
         &["behind the jump host", &format!("this machine ({BRIDGE_ADDRESS}) is not in client_cidrs")],
@@ -139,7 +139,7 @@ fn only_a_roll_restarts_a_node(cluster: &HostsCluster, operator: &HostsOperator<
     a1.run("cd /usr/lib/*-linux-gnu && cp libc.so.6 libc.new && mv libc.new libc.so.6 && needrestart -l -r a");
     assert_ne!(exporter(), exporter_before, "needrestart restarts what is not exempt");
     assert_eq!(a1.run(SHOW_PROCESS), node_before);
-    let doctor = || operator.run("doctor -o json").unwrap_or_else(|findings| findings);
+    let doctor = || operator.run("doctor -o json").stdout;
     assert_contains_all(&doctor(), &["the node still uses the old libc.so.6", "it is reached through ssh"]);
     operator.succeeds("rolling-restart --accept-outage --yes --dwell 0s");
     assert!(!doctor().contains("still uses"));
@@ -161,5 +161,5 @@ fn a_late_disk_and_a_late_address_are_waited_for(cluster: &mut HostsCluster) {
     a1.run(SECOND_ADDRESS);
     wait_until(|| a1.try_run("ss -Htln | grep 10.0.0.21:9100 && ss -Htln | grep 10.0.0.21:8080"));
     let operator = HostsOperator::new(cluster);
-    assert_eq!(wait_until(|| operator.run("kv get hello")), "world");
+    assert_eq!(wait_until(|| operator.run("kv get hello").success()), "world");
 }

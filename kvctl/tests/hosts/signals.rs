@@ -82,7 +82,7 @@ fn check(cluster: &HostsCluster, operator: &HostsOperator<'_>, case: &SignalCase
         assert!(kvctl.output().contains(case.advice) && !is_cut_off(), "{sent} to {}: {}", case.line, kvctl.output());
         await_that(&kvctl, || count_ansible_processes(cluster) == 0);
         for next in case.next {
-            wait_until(|| operator.run("cluster status"));
+            wait_until(|| operator.run("cluster status").success());
             assert!(!operator.succeeds("node list").contains("drain"), "{sent} to {}", case.line);
             operator.succeeds(next);
         }

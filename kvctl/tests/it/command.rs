@@ -2,17 +2,11 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use testkit::run::KvctlRun;
 
 /// A temporary working directory that also holds kvctl's state.
 pub(crate) struct TestHome {
     dir: tempfile::TempDir,
-}
-
-/// The exit code and output of a kvctl run.
-pub(crate) struct KvctlOutput {
-    pub(crate) exit: i32,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
 }
 
 impl TestHome {
@@ -36,12 +30,12 @@ impl TestHome {
     }
 
     /// Runs kvctl. The temporary directory's path is replaced by `HOME` in the output.
-    pub(crate) fn run(&self, line: &str) -> KvctlOutput {
+    pub(crate) fn run(&self, line: &str) -> KvctlRun {
         self.run_with(line, &[])
     }
 
     /// Like `run`, with extra environment variables.
-    pub(crate) fn run_with(&self, line: &str, environment: &[(&str, &str)]) -> KvctlOutput {
+    pub(crate) fn run_with(&self, line: &str, environment: &[(&str, &str)]) -> KvctlRun {
         let mut command = self.command(line);
         let Output { status, stdout, stderr } = command.envs(environment.iter().copied()).output().expect("kvctl runs");
         for stream in [&stdout, &stderr] {
@@ -50,12 +44,6 @@ impl TestHome {
 
         let dir = self.path().to_string_lossy().into_owned();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(&dir, "HOME");
-        KvctlOutput { exit: status.code().unwrap_or(-1), stdout: text(&stdout), stderr: text(&stderr) }
-    }
-}
-
-impl std::fmt::Display for KvctlOutput {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}{}exit {}", self.stdout, self.stderr, self.exit)
+        KvctlRun::new(status, text(&stdout), text(&stderr))
     }
 }

@@ -19,6 +19,7 @@ use kvctl::bench::connection::LoadTarget;
 use kvctl::bench::failover::FailoverClient;
 use kvnode_runtime::clock;
 use serde_json::Value;
+use testkit::wait;
 
 /// Days between two looks at the health, when something may be about to expire.
 const CHECK_DAYS: i64 = 13;
@@ -43,12 +44,8 @@ impl Drop for KillOnDrop {
 }
 
 #[track_caller]
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = clock::monotonic_now() + Duration::from_secs(90);
-    while !holds() {
-        assert!(clock::monotonic_now() < deadline, "not in time: {what}");
-        clock::pause_thread(Duration::from_millis(100));
-    }
+fn wait_until(what: &str, holds: impl FnMut() -> bool) {
+    wait::within(Duration::from_secs(90), what, holds);
 }
 
 fn read(path: &Path) -> String {

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use kvnode_runtime::clock;
+use testkit::wait;
 
 use crate::needs;
 
@@ -17,7 +17,6 @@ use crate::needs;
 pub(crate) const BRIDGE_ADDRESS: &str = "10.0.255.254";
 /// The timeout of `wait_until`. One machine boots in seconds, but four on two busy cores take longer.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs a command and returns its stdout without trailing whitespace.
 ///
@@ -37,18 +36,10 @@ pub(crate) fn run(args: &[&str]) -> String {
     try_run(args).unwrap_or_else(|failure| panic!("{failure}"))
 }
 
-/// Polls until `observe` returns `Ok`. On timeout, panics with the last error.
-pub(crate) fn wait_until<T>(mut observe: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = clock::monotonic_now() + WAIT_TIMEOUT;
-    loop {
-        match observe() {
-            Ok(done) => return done,
-            Err(awaited) => {
-                assert!(clock::monotonic_now() < deadline, "still waiting after {WAIT_TIMEOUT:?}: {awaited}");
-            }
-        }
-        clock::pause_thread(POLL_INTERVAL);
-    }
+/// Waits as long as a machine may need.
+#[track_caller]
+pub(crate) fn wait_until<T>(observe: impl FnMut() -> Result<T, String>) -> T {
+    wait::until(WAIT_TIMEOUT, observe)
 }
 
 /// An isolated network for machines.

@@ -7,9 +7,13 @@
 #[doc(hidden)]
 pub mod executable;
 #[doc(hidden)]
+pub mod run;
+#[doc(hidden)]
 pub mod search;
 #[doc(hidden)]
 pub mod transcript;
+#[doc(hidden)]
+pub mod wait;
 
 use std::fs::OpenOptions;
 use std::io::Write;

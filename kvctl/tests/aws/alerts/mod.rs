@@ -8,11 +8,12 @@ mod retirement;
 pub(crate) mod upgrade;
 
 use serde_json::json;
+use testkit::run::KvctlRun;
 
 use crate::client::EmulatorClient;
 use crate::commands::references::{UP_FILE, write_spec};
 use crate::commands::safeguards::{TOPIC, assert_prints, count_alerts};
-use crate::harness::{ALL_POLICY_PARTS, AwsTestBed, KvctlRun};
+use crate::harness::{ALL_POLICY_PARTS, AwsTestBed};
 
 const ALARMS: usize = 26;
 
@@ -65,7 +66,7 @@ fn failed_up_leaves_no_alarm_muted() {
 
     let run = bed.kvctl(UP_FILE);
 
-    assert!(run.exit != Some(0) && run.stderr.contains("capacity"), "{run}");
+    assert!(run.exit != 0 && run.stderr.contains("capacity"), "{run}");
     assert_quiet(bed.client());
 }
 

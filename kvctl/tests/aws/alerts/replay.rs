@@ -9,7 +9,7 @@ use std::time::Duration;
 use infra::desired::{DesiredInputs, resources};
 use infra::network::{Network, NetworkSpec};
 use infra::resource::{Alarm, Spec};
-use kvnode_runtime::clock;
+use testkit::wait;
 
 use crate::change::cluster::{RunningAwsCluster, UP};
 use crate::instances::{EmulatedInstance, bed_with_node_addresses};
@@ -82,11 +82,10 @@ fn await_warnings<'a>(instances: impl Iterator<Item = &'a EmulatedInstance>, cou
 pub(super) fn await_metrics(instance: &EmulatedInstance, is_reached: impl Fn(&str) -> bool) {
     let scrape = r#"cd "$ROOT"; curl -fsk --noproxy '*' -H "Authorization: Bearer $(<run/kvstore/jobs-token)" \
         "https://$(sed -n 's/^listen-api = "\(.*\)"/\1/p' etc/kvstore/kvnode.toml)/metrics" || true"#;
-    let deadline = clock::monotonic_now() + Duration::from_secs(120);
-    while !is_reached(&instance.run(scrape)) {
-        assert!(clock::monotonic_now() < deadline, "{}", instance.run(scrape));
-        clock::pause_thread(Duration::from_millis(250));
-    }
+    wait::until(Duration::from_secs(120), || {
+        let metrics = instance.run(scrape);
+        if is_reached(&metrics) { Ok(()) } else { Err(metrics) }
+    });
 }
 
 /// Returns five minutes in which one node is stopped. The healthy moments around them are not sampled.

@@ -3,11 +3,12 @@
 //! `terraform::safeguards` runs the same check with Terraform.
 
 use serde_json::Value;
+use testkit::run::KvctlRun;
 
 use super::{ALARMS, count_muted};
 use crate::commands::references::{UP_FILE, write_spec};
 use crate::commands::safeguards::count_alerts;
-use crate::harness::{AwsTestBed, KvctlRun, OPERATOR_ACCESS_KEY};
+use crate::harness::{AwsTestBed, OPERATOR_ACCESS_KEY};
 
 const METRICS_POLICY: [(&str, &str); 2] =
     [("RoleName", "kvstore-dev-role-nodes-us-east-1"), ("PolicyName", "publish-metrics")];

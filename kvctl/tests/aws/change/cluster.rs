@@ -5,8 +5,9 @@
 use std::process::Command;
 
 use serde_json::Value;
+use testkit::run::{KILLED, KvctlRun};
 
-use crate::harness::{AwsTestBed, KvctlRun};
+use crate::harness::AwsTestBed;
 use crate::instances::{boot, install_plugin, instance_logs, write_daemon_wrapper};
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
@@ -76,14 +77,14 @@ impl<'a> RunningAwsCluster<'a> {
     #[track_caller]
     pub(crate) fn kvctl(&self, line: &str, exit: i32) -> KvctlRun {
         let run = self.run(line, Vec::new());
-        assert_eq!(run.exit, Some(exit), "{}", instance_logs(self.bed));
+        assert_eq!(run.exit, exit, "{}", instance_logs(self.bed));
         run
     }
 
     /// Runs an `up` that is killed at the first call of one of `actions`.
     #[track_caller]
     pub(crate) fn up_killed_at(&self, effect: FaultEffect, actions: &'static str) {
-        assert_eq!(self.run(UP, vec![FaultRule { actions, when: Trigger::First(1), effect }]).exit, None);
+        assert_eq!(self.run(UP, vec![FaultRule { actions, when: Trigger::First(1), effect }]).exit, KILLED);
     }
 
     /// Returns the ring's node names, sorted. Nodes without partitions are in parentheses.

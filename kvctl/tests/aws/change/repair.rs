@@ -5,10 +5,10 @@
 use std::sync::Arc;
 
 use serde_json::json;
+use testkit::run::KvctlRun;
 
 use super::cluster::{PLAN, RunningAwsCluster, UP};
 use super::{LARGER_INSTANCE_TYPE, OTHER_ZONE};
-use crate::harness::KvctlRun;
 use crate::instances::bed_with_node_addresses;
 use crate::proxy::FaultEffect::{KillAfter, Meanwhile};
 use crate::proxy::{FaultRule, Trigger};

@@ -3,13 +3,14 @@
 //! Every run starts without a state directory. `terraform::change` runs the same scenarios with Terraform.
 
 use serde_json::json;
+use testkit::run::{KILLED, KvctlRun};
+use testkit::wait::eventually;
 
 use super::cluster::{PLAN, RunningAwsCluster, UP};
 use crate::commands::references::write_spec;
 use crate::commands::used_account::restore_copy;
 use crate::commands::{assert_refusal, reject_rule};
-use crate::conformance::wait_until;
-use crate::harness::{ALL_POLICY_PARTS, AwsTestBed, KvctlRun};
+use crate::harness::{ALL_POLICY_PARTS, AwsTestBed};
 use crate::instances::{EmulatedInstance, bed_with_node_addresses, count_healthy_targets};
 use crate::proxy::FaultEffect::{self, KillAfter, KillBefore};
 use crate::proxy::{FaultRule, Trigger};
@@ -50,7 +51,7 @@ impl<'a> Schedule<'a> {
     #[track_caller]
     fn kill(&self, line: &str, effect: FaultEffect, actions: &'static str) {
         let run = self.run(line, vec![FaultRule { actions, when: Trigger::First(1), effect }]);
-        assert_eq!(run.exit, None, "{run}");
+        assert_eq!(run.exit, KILLED, "{run}");
         self.assert_changes_nothing(13, "is locked by");
         edit_record(self.bed.client(), |record| record["lock"]["expires_at"] = 0.into());
     }
@@ -63,14 +64,14 @@ pub(super) fn id_of(bed: &AwsTestBed, name: &str) -> String {
 pub(crate) fn terminate(bed: &AwsTestBed, node: &str) {
     let id = id_of(bed, &format!("node-{node}"));
     bed.client().ec2("TerminateInstances", &[("InstanceId.1", &id)]).xml();
-    wait_until("it is terminated", || {
+    eventually("it is terminated", || {
         bed.client().ec2("DescribeInstances", &[("InstanceId.1", &id)]).body.contains(">terminated<")
     });
 }
 
 fn stop(bed: &AwsTestBed, id: &str) {
     bed.client().ec2("StopInstances", &[("InstanceId.1", id)]).xml();
-    wait_until("it is stopped", || {
+    eventually("it is stopped", || {
         bed.client().ec2("DescribeInstances", &[("InstanceId.1", id)]).body.contains(">stopped<")
     });
 }
@@ -87,7 +88,7 @@ fn deregister(bed: &AwsTestBed, instance: &str) {
     let group = target_group(bed);
     let target = [("TargetGroupArn", &*group), ("Targets.member.1.Id", instance), ("Targets.member.1.Port", "8080")];
     bed.client().elb("DeregisterTargets", &target).xml();
-    wait_until("it has drained", || !is_registered(bed, instance));
+    eventually("it has drained", || !is_registered(bed, instance));
 }
 
 /// Makes another image the latest one.
@@ -119,7 +120,7 @@ pub(crate) fn check_limits(bed: &AwsTestBed, engine: &str, kvctl: Kvctl<'_>) {
     write_spec(bed, JOBS);
     let down = "cluster down -f cluster.yaml --yes";
     let denial = reject_rule("Delete*|Revoke*|Detach*|Disassociate*|Deregister*", 403, "UnauthorizedOperation", "no");
-    assert_ne!(kvctl(down, vec![denial]).exit, Some(0));
+    assert_ne!(kvctl(down, vec![denial]).exit, 0);
     schedule.assert_changes_nothing(13, "`cluster down` has been run");
     kvctl(down, Vec::new()).exits(0);
     schedule.assert_changes_nothing(13, "`cluster down` has been run");

@@ -12,9 +12,10 @@ use std::time::Duration;
 use kvnode_runtime::clock;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use testkit::run::KvctlRun;
 
 use super::references::write_spec;
-use crate::harness::{AwsTestBed, KvctlRun, OPERATOR_ACCESS_KEY};
+use crate::harness::{AwsTestBed, OPERATOR_ACCESS_KEY};
 
 const PLAN: &str = "cluster plan -f cluster.yaml";
 const LOGIN_SESSION: &str = "arn:aws:iam::123456789012:user/ann";

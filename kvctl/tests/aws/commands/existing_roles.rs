@@ -2,7 +2,9 @@
 //!
 //! The roles are made from what `kvctl aws policy --role` prints, and the operator's printed policy is enforced.
 
-use crate::harness::{AwsTestBed, KvctlRun};
+use testkit::run::KvctlRun;
+
+use crate::harness::AwsTestBed;
 
 /// The lines of cluster.yaml that name the roles.
 pub(crate) const EXISTING_ROLES_YAML: &str = "instance_profile: team-nodes\nflow_log_role: team-logs\n";

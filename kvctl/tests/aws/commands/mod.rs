@@ -24,7 +24,9 @@ mod target;
 mod uploads;
 pub(crate) mod used_account;
 
-use crate::harness::{AwsTestBed, KvctlRun};
+use testkit::run::KvctlRun;
+
+use crate::harness::AwsTestBed;
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
 const PLAN_JSON: &str = "cluster plan --provider aws -o json";

@@ -3,8 +3,9 @@
 //! Other workloads hold the first addresses of every subnet. The operator's printed policy is enforced.
 
 use serde_json::json;
+use testkit::run::KvctlRun;
 
-use crate::harness::{AwsTestBed, KvctlRun};
+use crate::harness::AwsTestBed;
 
 const DOWN: &str = "cluster down --yes --delete-data";
 

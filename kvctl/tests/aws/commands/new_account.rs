@@ -1,10 +1,11 @@
 //! A user's first plan: what it says, and whether its advice and the example work in a small account.
 
 use serde_json::json;
+use testkit::run::KvctlRun;
 
 use super::references::write_spec;
 use super::run_expecting_refusal;
-use crate::harness::{AwsTestBed, KvctlRun};
+use crate::harness::AwsTestBed;
 
 const PLAN: &str = "cluster plan -f cluster.yaml";
 const UP: &str = "cluster up -f cluster.yaml --yes";

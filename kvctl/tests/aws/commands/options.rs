@@ -2,7 +2,9 @@
 //!
 //! Results are read directly from the emulator. `terraform::compare` runs the same checks with Terraform.
 
-use crate::harness::{AwsTestBed, KvctlRun};
+use testkit::run::KvctlRun;
+
+use crate::harness::AwsTestBed;
 
 pub(crate) const OPTIONS: &str = include_str!("options.yaml");
 const UP: &str = "cluster up -f cluster.yaml --yes";

@@ -2,10 +2,12 @@
 //!
 //! `terraform::policy` does the same for Terraform.
 
+use testkit::run::KvctlRun;
+
 use super::options::OPTIONS;
 use super::references::{UP_FILE, create_hosted_zone, domain_yaml, write_spec};
 use super::{run_expecting_refusal, safeguards, services};
-use crate::harness::{ALL_POLICY_PARTS, AwsTestBed, DOWN, KvctlRun, OPERATOR_ACCESS_KEY, released_policy};
+use crate::harness::{ALL_POLICY_PARTS, AwsTestBed, DOWN, OPERATOR_ACCESS_KEY, released_policy};
 
 /// Creates a cluster under the policy of release 0.3.0, then reads, repairs and deletes it with the fewest parts.
 pub(crate) fn check_parts(bed: &AwsTestBed, engine: &str, kvctl: impl Fn(&str) -> KvctlRun) {

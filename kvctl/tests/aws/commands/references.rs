@@ -2,6 +2,8 @@
 //!
 //! Results are read directly from the emulator. `terraform::compare` runs the same checks with Terraform.
 
+use testkit::run::KILLED;
+
 use super::run_expecting_refusal;
 use crate::harness::{AwsTestBed, DOWN, UP};
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
@@ -88,7 +90,7 @@ fn dns_record_is_created_renamed_and_deleted() {
     write_spec(&bed, &domain_yaml("store.example.com", &zone));
     for _ in 0..2 {
         let kill = FaultRule { actions: "POST object", when: Trigger::First(1), effect: FaultEffect::KillAfter };
-        assert_eq!(bed.kvctl_with(UP_FILE, vec![kill], 0).exit, None);
+        assert_eq!(bed.kvctl_with(UP_FILE, vec![kill], 0).exit, KILLED);
     }
     bed.kvctl_with(UP_FILE, Vec::new(), 0).exits(0);
     assert_eq!(list_a_records(&bed, &zone), [&load_balancer_record(&bed, "store.example.com"), others]);

@@ -161,10 +161,10 @@ fn denied_read_is_unknown_not_absent() {
             let run = bed.kvctl_with(PLAN_JSON, rule(), 0);
             if bed.proxy.hits() == [0] {
                 // The call was not made, because the parent resource does not exist yet.
-                assert!(!cluster_exists && run.exit == Some(10), "{action}: exit {:?}", run.exit);
+                assert!(!cluster_exists && run.exit == 10, "{action}: exit {:?}", run.exit);
                 continue;
             }
-            assert_eq!(run.exit, Some(11), "{action}, there: {cluster_exists}: {}", run.stderr);
+            assert_eq!(run.exit, 11, "{action}, there: {cluster_exists}: {}", run.stderr);
             assert_no_changes(&bed, &run);
             let document: Value = serde_json::from_str(&run.stdout).expect("a document");
             let steps = document["plan"]["steps"].as_array().expect("steps");

@@ -1,7 +1,9 @@
 //! The region of the user's AWS configuration: `init` writes it, and a command without a file warns that it differs.
 
+use testkit::run::KvctlRun;
+
 use super::credentials::run_with_aws_config;
-use crate::harness::{AwsTestBed, KvctlRun, PLAN};
+use crate::harness::{AwsTestBed, PLAN};
 
 const CONFIG: &str = "[default]\nregion = eu-central-1\n[profile prod]\nregion = eu-west-1\n[profile bare]\n";
 const WARNING: &str = "without a file the region is us-east-1, although your AWS configuration names eu-central-1";

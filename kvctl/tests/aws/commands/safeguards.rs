@@ -3,11 +3,12 @@
 //! Results are read directly from the emulator. The tests in `machine` run the jobs themselves.
 
 use infra::user_data::scripts;
+use testkit::run::KvctlRun;
 
 use super::references::{UP_FILE, write_spec};
 use super::run_expecting_refusal;
 use crate::change::cluster::RunningAwsCluster;
-use crate::harness::{AwsTestBed, DOWN, KvctlRun};
+use crate::harness::{AwsTestBed, DOWN};
 use crate::instances::bed_with_node_addresses;
 
 pub(crate) const GUARDED: &str = "backups: daily\nalerts: ops@example.com\n";

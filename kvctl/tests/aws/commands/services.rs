@@ -105,6 +105,6 @@ fn pinned_image_limits_glibc_and_cannot_be_refreshed() {
         binary[at..at + 11].copy_from_slice(b"GLIBC_2.999");
         std::fs::write(bed.file("bin/kvnode"), binary).expect("written");
         let run = bed.kvctl(UP_FILE);
-        assert!(run.exit != Some(0) && run.stderr.contains("needs glibc 2.999, the machine has 2.34"), "{run}");
+        assert!(run.exit != 0 && run.stderr.contains("needs glibc 2.999, the machine has 2.34"), "{run}");
     }
 }

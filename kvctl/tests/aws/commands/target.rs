@@ -47,7 +47,7 @@ fn every_selector_leaves_the_selected_aws_cluster_untouched() {
             let mut command = bed.command(&case.line);
             command.env("PATH", bed.file("bin")).stdin(File::open(bed.file(SECOND_FILE)).expect("a file"));
             let run = bed.run_to_completion(command);
-            assert!(run.exit == case.exit && run.to_string().contains(case.text), "{}: {run}", case.line);
+            assert!(Some(run.exit) == case.exit && run.to_string().contains(case.text), "{}: {run}", case.line);
             assert!(!run.to_string().contains(SELECTED), "{}: {run}", case.line);
             assert_no_changes(&bed, &run);
         }

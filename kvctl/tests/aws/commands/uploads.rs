@@ -32,7 +32,7 @@ fn a_large_program_is_uploaded_in_parts_that_are_retried_singly() {
     let rebuilt = program.to_uppercase();
     let rebuild = FaultEffect::Meanwhile(Arc::new(move |_| std::fs::write(&path, &rebuilt).expect("written")));
     let run = bed.kvctl_with(UP, vec![once(PART, rebuild)], 0);
-    assert!(run.exit != Some(0) && run.stderr.contains("has changed since the plan was made"), "{run}");
+    assert!(run.exit != 0 && run.stderr.contains("has changed since the plan was made"), "{run}");
     assert_eq!(bed.client().s3("HEAD", &object, "").status, 404);
     assert_eq!(count_unfinished_uploads(&bed), 0);
     std::fs::write(bed.file("bin/kvnode"), &program).expect("written");

@@ -1,11 +1,12 @@
 //! What others do to a running cluster: they restore snapshots, attach policies, add endpoints and deregister images.
 
 use serde_json::{Value, json};
+use testkit::run::KvctlRun;
 
 use super::references::write_spec;
 use super::{assert_refusal, reject_rule};
 use crate::client::EmulatorClient;
-use crate::harness::{AwsTestBed, DOWN, KvctlRun};
+use crate::harness::{AwsTestBed, DOWN};
 
 const UP: &str = "cluster up -f cluster.yaml --yes";
 const ONE_NODE: &str = "zones: [us-east-1a]\nreplicas: 1\naccept_zone_outage: true\n";
@@ -36,7 +37,7 @@ fn attached_volume(client: EmulatorClient) -> String {
 
 fn terminate_a1(bed: &AwsTestBed) {
     bed.client().ec2("TerminateInstances", &[("InstanceId.1", bed.inventory().id("kvstore-dev-node-a1"))]).xml();
-    crate::conformance::wait_until("its volume is free", || {
+    testkit::wait::eventually("its volume is free", || {
         bed.inventory().of_kind("volume").iter().all(|line| !line.contains("vol-a1") || line.ends_with("in []"))
     });
 }

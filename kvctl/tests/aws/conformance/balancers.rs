@@ -6,10 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use certificates::{CertificateAuthority, NodeCertificateRequest};
 use serde_json::{Value, json};
+use testkit::wait::eventually;
 
 use super::{
     assert_rejected, create_attached_gateway, create_group, create_subnet, create_vpc, image_id, run_instance,
-    wait_until,
 };
 use crate::client::{EmulatorClient, EmulatorResponse};
 use crate::emulator;
@@ -61,7 +61,7 @@ fn load_balancer_provisions_slowly_and_interfaces_outlive_it() {
     let network = create_network(client);
     let arn = network.create_balancer(client, &[]).value("LoadBalancerArn");
     assert_eq!(balancer_state(client), "provisioning");
-    wait_until("it is active", || balancer_state(client) == "active");
+    eventually("it is active", || balancer_state(client) == "active");
     let filter = [("Filter.1.Name", "group-id"), ("Filter.1.Value.1", network.group.as_str())];
     let interfaces = client.ec2("DescribeNetworkInterfaces", &filter);
     assert_eq!(interfaces.xml().list("networkInterfaceSet").len(), 2);
@@ -72,7 +72,7 @@ fn load_balancer_provisions_slowly_and_interfaces_outlive_it() {
     client.elb("DeleteLoadBalancer", &[("LoadBalancerArn", &arn)]).xml();
     assert_rejected(&client.ec2("DeleteSecurityGroup", &[("GroupId", &network.group)]), "DependencyViolation");
     assert_rejected(&client.ec2("DeleteSubnet", &[("SubnetId", &network.subnets[0])]), "DependencyViolation");
-    wait_until("its group is free", || client.ec2("DeleteSecurityGroup", &[("GroupId", &network.group)]).status == 200);
+    eventually("its group is free", || client.ec2("DeleteSecurityGroup", &[("GroupId", &network.group)]).status == 200);
     client.ec2("DetachInternetGateway", &detach).xml();
 }
 
@@ -165,12 +165,12 @@ fn target_health_goes_from_initial_to_healthy_to_draining() {
     let instance = run_instance(client, &network.subnets[0], &image_id(client));
     of_target("RegisterTargets", &instance).xml();
     assert_eq!(health(), "initial");
-    wait_until("it is healthy", || health() == "healthy");
+    eventually("it is healthy", || health() == "healthy");
     client.configure(&json!({ "target_health": "unhealthy" }));
     assert_eq!(health(), "unhealthy");
     of_target("DeregisterTargets", &instance).xml();
     assert_eq!(health(), "draining");
-    wait_until("it is gone", || health().is_empty());
+    eventually("it is gone", || health().is_empty());
 }
 
 #[test]

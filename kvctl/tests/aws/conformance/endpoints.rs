@@ -3,8 +3,9 @@
 //! Gateway endpoints are tested with the guards of `strict/network.py`.
 
 use serde_json::json;
+use testkit::wait::eventually;
 
-use super::{assert_rejected, create_group, create_subnet, create_vpc, image_id, run_instance, wait_until};
+use super::{assert_rejected, create_group, create_subnet, create_vpc, image_id, run_instance};
 use crate::client::{EmulatorClient, EmulatorResponse};
 use crate::emulator;
 
@@ -54,7 +55,7 @@ fn endpoint_blocks_subnet_and_group_deletion_until_deleted() {
     let created = create_endpoint(client, &vpc, &[("SubnetId.1", &first), ("SecurityGroupId.1", &group)]);
     let (id, state) = (created.value("vpcEndpointId"), || client.ec2("DescribeVpcEndpoints", &[]).value("state"));
     assert_eq!(created.value("state"), "pending");
-    wait_until("it is available", || state() == "available");
+    eventually("it is available", || state() == "available");
 
     let delete = |subnet: &str| client.ec2("DeleteSubnet", &[("SubnetId", subnet)]);
     assert_rejected(&delete(&first), "DependencyViolation");
@@ -66,7 +67,7 @@ fn endpoint_blocks_subnet_and_group_deletion_until_deleted() {
     client.ec2("DeleteVpcEndpoints", &[("VpcEndpointId.1", &id)]).xml();
     assert_eq!(state(), "deleting");
     assert_rejected(&client.ec2("DeleteSecurityGroup", &[("GroupId", &group)]), "DependencyViolation");
-    wait_until("its subnet is free", || delete(&second).status == 200);
+    eventually("its subnet is free", || delete(&second).status == 200);
 }
 
 #[test]
@@ -80,5 +81,5 @@ fn an_instance_without_a_route_reaches_only_services_with_an_endpoint() {
     let is_cut_off = || client.parameter_for(&instance, "/any").body.contains("no route");
     assert!(is_cut_off());
     create_endpoint(client, &vpc, &[]).xml();
-    wait_until("the request arrives", || !is_cut_off());
+    eventually("the request arrives", || !is_cut_off());
 }

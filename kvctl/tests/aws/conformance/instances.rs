@@ -1,10 +1,9 @@
 //! Guards of `strict/machines.py`.
 
 use serde_json::json;
+use testkit::wait::eventually;
 
-use super::{
-    assert_rejected, create_role, create_subnet, create_vpc, image_id, instance_state, run_instance, wait_until,
-};
+use super::{assert_rejected, create_role, create_subnet, create_vpc, image_id, instance_state, run_instance};
 use crate::client::EmulatorClient;
 use crate::emulator;
 
@@ -26,12 +25,12 @@ fn instance_blocks_subnet_deletion_until_terminated() {
     let subnet = create_vpc_with_subnet(client);
     let instance = launch(client, &subnet, &image_id(client), &[]).value("instanceId");
     assert_eq!(instance_state(client, &instance), "pending");
-    wait_until("it runs", || instance_state(client, &instance) == "running");
+    eventually("it runs", || instance_state(client, &instance) == "running");
     client.ec2("TerminateInstances", &[("InstanceId.1", &instance)]).xml();
     assert_eq!(instance_state(client, &instance), "shutting-down");
     let delete = || client.ec2("DeleteSubnet", &[("SubnetId", &subnet)]);
     assert_rejected(&delete(), "DependencyViolation");
-    wait_until("it is terminated", || instance_state(client, &instance) == "terminated");
+    eventually("it is terminated", || instance_state(client, &instance) == "terminated");
     delete().xml();
 }
 
@@ -59,8 +58,8 @@ fn instance_profile_is_usable_only_after_propagation() {
     let reply = run("p");
     assert_rejected(&reply, "InvalidParameterValue");
     assert!(reply.body.contains("Invalid IAM Instance Profile name"), "{}", reply.body);
-    wait_until("its role is looked for", || run("p").body.contains("has no associated IAM Roles"));
-    wait_until("it is known", || run("p").status == 200);
+    eventually("its role is looked for", || run("p").body.contains("has no associated IAM Roles"));
+    eventually("it is known", || run("p").status == 200);
     assert_rejected(&run("q"), "InvalidParameterValue");
 }
 
@@ -82,7 +81,7 @@ fn instance_address_is_in_use_until_termination() {
     let first = launch(client, &subnet, &image, &fixed).value("instanceId");
     assert_rejected(&launch(client, &subnet, &image, &fixed), "InvalidIPAddress.InUse");
     client.ec2("TerminateInstances", &[("InstanceId.1", &first)]).xml();
-    wait_until("it is free again", || launch(client, &subnet, &image, &fixed).status == 200);
+    eventually("it is free again", || launch(client, &subnet, &image, &fixed).status == 200);
 }
 
 #[test]
@@ -102,7 +101,7 @@ fn invalid_volume_attach_shrink_and_delete_are_rejected() {
     let pending = launch(client, &subnet, &image, &[]).value("instanceId");
     let mine = volume("us-east-1a");
     assert_rejected(&attach(&mine, &pending), "IncorrectState");
-    wait_until("it runs", || instance_state(client, &pending) == "running");
+    eventually("it runs", || instance_state(client, &pending) == "running");
     assert_rejected(&attach(&volume("us-east-1b"), &pending), "InvalidVolume.ZoneMismatch");
     attach(&mine, &pending).xml();
     assert_rejected(&attach(&mine, &pending), "VolumeInUse");
@@ -111,7 +110,7 @@ fn invalid_volume_attach_shrink_and_delete_are_rejected() {
     assert_rejected(&delete(), "VolumeInUse");
     assert_rejected(&client.ec2("ModifyVolume", &[("VolumeId", &mine), ("Size", "4")]), "InvalidParameterValue");
     client.ec2("TerminateInstances", &[("InstanceId.1", &pending)]).xml();
-    wait_until("it can go", || delete().status == 200);
+    eventually("it can go", || delete().status == 200);
 }
 
 #[test]
@@ -131,7 +130,7 @@ fn terminated_instance_leaves_no_network_interface() {
     let client = lease.client();
     let instance = run_instance(client, &create_vpc_with_subnet(client), &image_id(client));
     client.ec2("TerminateInstances", &[("InstanceId.1", &instance)]).xml();
-    wait_until("it is terminated", || instance_state(client, &instance) == "terminated");
+    eventually("it is terminated", || instance_state(client, &instance) == "terminated");
     assert_eq!(client.ec2("DescribeNetworkInterfaces", &[]).xml().list("networkInterfaceSet").len(), 0);
 }
 
@@ -159,5 +158,5 @@ fn flow_log_delivery_fails_until_role_propagates() {
         logs.value("deliverLogsStatus")
     };
     assert_eq!(status(), "FAILED");
-    wait_until("it delivers", || status() == "SUCCESS");
+    eventually("it delivers", || status() == "SUCCESS");
 }

@@ -17,27 +17,13 @@ mod requests;
 mod sharing;
 mod used_account;
 
-use std::time::Duration;
-
-use kvnode_runtime::clock;
+use testkit::wait::eventually;
 
 use crate::client::{EmulatorClient, EmulatorResponse};
-
-/// The longest wait for a state transition in the emulator.
-const TRANSITION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Asserts that a request failed with status 400 and the given error code.
 fn assert_rejected(reply: &EmulatorResponse, code: &str) {
     assert_eq!((reply.code().as_str(), reply.status), (code, 400), "{}", reply.body);
-}
-
-/// Polls until the condition holds. Panics on timeout.
-pub(crate) fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = clock::monotonic_now() + TRANSITION_TIMEOUT;
-    while !holds() {
-        assert!(clock::monotonic_now() < deadline, "never: {what}");
-        clock::pause_thread(Duration::from_millis(10));
-    }
 }
 
 fn create_vpc(client: EmulatorClient) -> String {
@@ -90,7 +76,7 @@ fn run_instance(client: EmulatorClient, subnet: &str, image: &str) -> String {
     let parameters =
         [("ImageId", image), ("InstanceType", "t3.micro"), ("SubnetId", subnet), ("MinCount", "1"), ("MaxCount", "1")];
     let instance = client.ec2("RunInstances", &parameters).value("instanceId");
-    wait_until("it runs", || instance_state(client, &instance) == "running");
+    eventually("it runs", || instance_state(client, &instance) == "running");
     instance
 }
 

@@ -1,10 +1,10 @@
 //! Guards of `strict/network.py`.
 
 use serde_json::json;
+use testkit::wait::eventually;
 
 use super::{
     allocate_address, assert_rejected, create_attached_gateway, create_nat, create_subnet, create_vpc, nat_state,
-    wait_until,
 };
 use crate::client::EmulatorClient;
 use crate::emulator;
@@ -24,7 +24,7 @@ fn create_nat_zone(client: EmulatorClient) -> NatZone {
     let gateway = create_attached_gateway(client, &vpc);
     let address = allocate_address(client);
     let nat = create_nat(client, &subnet, &address);
-    wait_until("it is available", || nat_state(client, &nat) == "available");
+    eventually("it is available", || nat_state(client, &nat) == "available");
     NatZone { vpc, subnet, gateway, address, nat }
 }
 
@@ -38,10 +38,10 @@ fn nat_gateway_passes_through_pending_and_deleting() {
     create_attached_gateway(client, &vpc);
     let nat = create_nat(client, &subnet, &allocate_address(client));
     assert_eq!(nat_state(client, &nat), "pending");
-    wait_until("it is available", || nat_state(client, &nat) == "available");
+    eventually("it is available", || nat_state(client, &nat) == "available");
     client.ec2("DeleteNatGateway", &[("NatGatewayId", &nat)]).xml();
     assert_eq!(nat_state(client, &nat), "deleting");
-    wait_until("it is listed as deleted", || nat_state(client, &nat) == "deleted");
+    eventually("it is listed as deleted", || nat_state(client, &nat) == "deleted");
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn a_nat_gateway_without_an_internet_gateway_fails() {
     let client = lease.client();
     let vpc = create_vpc(client);
     let nat = create_nat(client, &create_subnet(client, &vpc, "us-east-1a", "10.0.0.0/24"), &allocate_address(client));
-    wait_until("it failed", || nat_state(client, &nat) == "failed");
+    eventually("it failed", || nat_state(client, &nat) == "failed");
     let failed = client.ec2("DescribeNatGateways", &[("NatGatewayId.1", &nat)]);
     assert_eq!(failed.value("failureCode"), "Gateway.NotAttached");
 }
@@ -65,9 +65,9 @@ fn injected_nat_gateway_failure_frees_its_address() {
     client.configure(&json!({ "failing_nat_gateways": 1 }));
     let address = allocate_address(client);
     let first = create_nat(client, &subnet, &address);
-    wait_until("it failed", || nat_state(client, &first) == "failed");
+    eventually("it failed", || nat_state(client, &first) == "failed");
     let second = create_nat(client, &subnet, &address);
-    wait_until("the next is available", || nat_state(client, &second) == "available");
+    eventually("the next is available", || nat_state(client, &second) == "available");
 }
 
 #[test]
@@ -98,9 +98,9 @@ fn elastic_ip_release_is_delayed_after_nat_gateway_deletion() {
     assert_rejected(&release(), "AuthFailure");
     client.ec2("DeleteNatGateway", &[("NatGatewayId", &zone.nat)]).xml();
     assert_rejected(&release(), "AuthFailure");
-    wait_until("it is deleted", || nat_state(client, &zone.nat) == "deleted");
+    eventually("it is deleted", || nat_state(client, &zone.nat) == "deleted");
     assert_rejected(&release(), "AuthFailure");
-    wait_until("it is released", || release().status == 200);
+    eventually("it is released", || release().status == 200);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn internet_gateway_with_mapped_addresses_cannot_be_detached() {
     assert_rejected(&reply, "DependencyViolation");
     assert!(reply.body.contains("mapped public address"), "{}", reply.body);
     client.ec2("DeleteNatGateway", &[("NatGatewayId", &zone.nat)]).xml();
-    wait_until("it is detached", || detach().status == 200);
+    eventually("it is detached", || detach().status == 200);
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn subnet_deletion_needs_empty_subnet_and_removes_associations() {
     let replace = [("AssociationId", association.as_str()), ("NetworkAclId", acl.as_str())];
     client.ec2("ReplaceNetworkAclAssociation", &replace).xml();
     client.ec2("DeleteNatGateway", &[("NatGatewayId", &zone.nat)]).xml();
-    wait_until("it is deleted", || delete().status == 200);
+    eventually("it is deleted", || delete().status == 200);
     client.ec2("DeleteNetworkAcl", &[("NetworkAclId", &acl)]).xml();
 }
 

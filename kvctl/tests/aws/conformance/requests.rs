@@ -1,8 +1,9 @@
 //! Guards of `strict/requests.py` and `strict/identities.py`.
 
 use serde_json::json;
+use testkit::wait::eventually;
 
-use super::{assert_rejected, create_vpc, wait_until};
+use super::{assert_rejected, create_vpc};
 use crate::client::EmulatorClient;
 use crate::emulator;
 
@@ -77,7 +78,7 @@ fn new_resources_are_eventually_consistent() {
     assert_rejected(&client.ec2("DescribeVpcs", &[("VpcId.1", &vpc)]), "InvalidVpcID.NotFound");
     let subnet = [("VpcId", vpc.as_str()), ("CidrBlock", "10.0.0.0/24")];
     assert_rejected(&client.ec2("CreateSubnet", &subnet), "InvalidVpcID.NotFound");
-    wait_until("it is seen", || client.ec2("CreateSubnet", &subnet).status == 200);
+    eventually("it is seen", || client.ec2("CreateSubnet", &subnet).status == 200);
     assert_eq!(count_vpcs(client), before + 1);
 }
 

@@ -1,8 +1,9 @@
 //! Guards of `strict/neighbours.py`, `strict/organisation.py` and `strict/volumes.py`, and the account's limits.
 
 use serde_json::json;
+use testkit::wait::eventually;
 
-use super::{allocate_address, assert_rejected, create_subnet, create_vpc, image_id, run_instance, wait_until};
+use super::{allocate_address, assert_rejected, create_subnet, create_vpc, image_id, run_instance};
 use crate::client::EmulatorClient;
 use crate::emulator;
 
@@ -61,7 +62,7 @@ fn growing_volume_keeps_its_size_and_refuses_changes() {
     assert_rejected(&grow(), "IncorrectModificationState");
     assert_rejected(&attach(), "OperationNotPermitted");
 
-    wait_until("it has grown", || size() == "2");
+    eventually("it has grown", || size() == "2");
     attach().xml();
 }
 

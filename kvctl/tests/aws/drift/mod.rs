@@ -238,18 +238,18 @@ fn check_drift_repair(bed: &AwsTestBed, edit: &DriftCase, healthy: &AccountState
     let mut expected: Vec<String> = edit.steps.iter().map(|step| (*step).to_owned()).collect();
     expected.sort();
     let planned = planned_steps(&document, &healthy.census);
-    if plan.exit != Some(10) || planned != expected {
+    if plan.exit != 10 || planned != expected {
         problems.push(format!("planned, exit {:?}: {planned:#?}\n{}", plan.exit, plan.stderr));
     }
     let up = bed.kvctl(UP);
-    if up.exit != Some(0) {
+    if up.exit != 0 {
         problems.push(format!("up: {up}"));
     }
     problems.extend(bed.client().denied().into_iter().map(|permission| format!("denied: {permission}")));
     let world = AccountState::observe(bed.client());
     problems.extend(world.compare(healthy, edit.recreated));
     let again = bed.kvctl(PLAN);
-    if again.exit != Some(0) {
+    if again.exit != 0 {
         problems.push(format!("then planned: {again}"));
     }
     if problems.is_empty() { Ok(world) } else { Err(problems) }

@@ -12,6 +12,7 @@ use kvnode_runtime::clock;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
+use testkit::run::KILLED;
 
 use super::{FETCH, UP, delivered_tokens, edit_record, read_record, terminate};
 use crate::change::FOUR_NODES;
@@ -33,7 +34,7 @@ fn lock_excludes_other_operators_and_loses_no_token() {
     bed.kvctl(UP).exits(0);
     terminate(&bed, &["a1", "b1", "c1"]);
     bed.kvctl(FETCH).exits(0);
-    let kill = |line| assert_eq!(bed.kvctl_with(line, once("PutParameter", FaultEffect::KillBefore), 0).exit, None);
+    let kill = |line| assert_eq!(bed.kvctl_with(line, once("PutParameter", FaultEffect::KillBefore), 0).exit, KILLED);
 
     kill("token create a");
     let adopt = "cluster adopt --engine sdk --yes";
@@ -117,7 +118,7 @@ fn check_signals_and_waiting(signals: &[Signal]) {
         }
     }
 
-    assert_eq!(bed.kvctl_with("token create a", once("PutParameter", FaultEffect::KillBefore), 0).exit, None);
+    assert_eq!(bed.kvctl_with("token create a", once("PutParameter", FaultEffect::KillBefore), 0).exit, KILLED);
     let late = bed.kvctl("token create b --state-dir second --lock-timeout 1s");
     assert!(late.exits(13).stderr.contains("waiting for the lock"), "{late}");
     let polls = AtomicUsize::new(0);

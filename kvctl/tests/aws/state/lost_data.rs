@@ -4,10 +4,11 @@
 
 use kvnode_runtime::clock;
 use serde_json::{Value, json};
+use testkit::run::{KILLED, KvctlRun};
 
 use super::{BUCKET, UP, read_record, terminate};
 use crate::commands::references::write_spec;
-use crate::harness::{ALL_POLICY_PARTS, AwsTestBed, DOWN, KvctlRun};
+use crate::harness::{ALL_POLICY_PARTS, AwsTestBed, DOWN};
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
 const BACKUPS: &str = "kvstore-dev-backups-123456789012-us-east-1";
@@ -74,7 +75,7 @@ fn only_an_unfinished_first_up_or_a_deletion_permits_a_fresh_start() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "share_secrets: false\n");
     let kill = FaultRule { actions: "CreateVolume", when: Trigger::Always, effect: FaultEffect::KillBefore };
-    assert_eq!(bed.kvctl_with(UP, vec![kill], 0).exit, None);
+    assert_eq!(bed.kvctl_with(UP, vec![kill], 0).exit, KILLED);
     bed.kvctl_with(UP, Vec::new(), 0).exits(0);
     // From here on, the state is one that release 0.4.0 could have written.
     assert!(!read_record(bed.client()).to_string().contains("is_first_start"));

@@ -5,11 +5,12 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
+use testkit::run::KvctlRun;
 
 use super::{FETCH, UP, edit_record, read_parameter, running_instance, stored, terminate};
 use crate::change::cluster::RunningAwsCluster;
 use crate::commands::references::write_spec;
-use crate::harness::{AwsTestBed, DOWN, KvctlRun};
+use crate::harness::{AwsTestBed, DOWN};
 use crate::instances::{bed_with_node_addresses, write_daemon_wrapper};
 
 const SETTING: &str = "drain-timeout = '7s'";

@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
+use testkit::run::KILLED;
 
 use super::{
     BUCKET, FETCH, UP, copy_state, delivered_tokens, list_secrets, read_parameter, read_record, read_state_file,
@@ -73,7 +74,7 @@ fn new_cluster_is_shared_and_read_only_roles_get_no_secret() {
 
     std::fs::remove_file(bed.file("state/.aws/kvstore-dev/admin.token")).expect("there");
     let kill = FaultRule { actions: "CreateSecret", when: Trigger::Always, effect: FaultEffect::KillAfter };
-    assert_eq!(bed.kvctl_with("cluster share --yes", vec![kill], 0).exit, None);
+    assert_eq!(bed.kvctl_with("cluster share --yes", vec![kill], 0).exit, KILLED);
     bed.kvctl_with("cluster share --yes --kms-key alias/operators", Vec::new(), 0).exits(0);
     assert_eq!(list_secrets(&bed).iter().map(|secret| &secret["KmsKeyId"]).collect::<Vec<_>>(), ["alias/operators"]);
     bed.delete_state();

@@ -57,7 +57,7 @@ fn killed_apply_reports_lock_and_resumes_without_duplicates() {
     let id = run.stderr.split("kvctl terraform unlock ").nth(1).expect("how to open it").trim().to_owned();
     lab.kvctl(&format!("terraform unlock {id} --yes")).exits(0);
     let run = lab.kvctl(UP);
-    assert!(matches!(run.exit, Some(0)), "{run}");
+    run.exits(0);
     lab.inventory().assert_lines(&reference_lines(), &run);
     let run = lab.kvctl(DOWN);
     run.exits(0);

@@ -4,14 +4,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use kvnode_runtime::clock;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use testkit::run::KvctlRun;
 
 use super::tools;
-use crate::harness::{AwsTestBed, CLUSTER, KvctlRun};
+use crate::harness::{AwsTestBed, CLUSTER};
 use crate::inventory::AccountInventory;
 
 pub(crate) const UP: &str = "cluster up --provider aws --engine terraform --yes";
@@ -89,16 +89,13 @@ impl TerraformTestBed {
 
     /// Waits until `action` has been called `times` times since `start_until`, running `check` on each poll.
     pub(crate) fn wait_for_calls(&self, action: &str, times: usize, mut check: impl FnMut()) {
-        let deadline = clock::monotonic_now() + CALL_WAIT_TIMEOUT;
-        while self.bed.proxy.calls().iter().filter(|call| call.action == action).count() < times {
+        testkit::wait::until(CALL_WAIT_TIMEOUT, || {
+            if self.bed.proxy.calls().iter().filter(|call| call.action == action).count() >= times {
+                return Ok(());
+            }
             check();
-            assert!(
-                clock::monotonic_now() < deadline,
-                "no {action} in {CALL_WAIT_TIMEOUT:?}: {}",
-                self.started_output()
-            );
-            clock::pause_thread(Duration::from_millis(20));
-        }
+            Err(format!("no {action}: {}", self.started_output()))
+        });
     }
 
     pub(crate) fn started_output(&self) -> String {
@@ -140,14 +137,7 @@ impl TerraformTestBed {
 
 /// Waits for a child and returns its exit code. Panics on timeout.
 pub(crate) fn wait(child: &mut Child, timeout: Duration) -> Option<i32> {
-    let deadline: Instant = clock::monotonic_now() + timeout;
-    loop {
-        match child.try_wait().expect("ours") {
-            Some(status) => return status.code(),
-            None => assert!(clock::monotonic_now() < deadline, "it did not end in {timeout:?}"),
-        }
-        clock::pause_thread(Duration::from_millis(20));
-    }
+    testkit::wait::until(timeout, || child.try_wait().expect("ours").ok_or_else(|| "it ends".to_owned())).code()
 }
 
 /// Kills kvctl, the Terraform that it runs, and its provider.

@@ -38,6 +38,6 @@ fn state_that_terraform_cannot_upload_is_named() {
     let run = lab.kvctl(UP);
 
     let file = lab.bed.file("state/.aws/kvstore-dev/terraform/errored.tfstate");
-    assert!(run.exit != Some(0) && file.is_file(), "{run}");
+    assert!(run.exit != 0 && file.is_file(), "{run}");
     assert!(run.stderr.contains(&format!("has left it in {}", file.display())), "{run}");
 }

@@ -4,9 +4,11 @@
 
 use std::path::{Path, PathBuf};
 
+use testkit::run::KvctlRun;
+
 use super::kit::{DOWN, TerraformTestBed, UP};
 use super::tools;
-use crate::harness::{ALL_POLICY_PARTS, KvctlRun};
+use crate::harness::ALL_POLICY_PARTS;
 use crate::network::reference_lines;
 
 const PROVIDER_6: &str = "6.46.0";

@@ -9,8 +9,9 @@ mod fix;
 mod formats;
 
 use serde_json::Value;
+use testkit::run::KvctlRun;
 
-use crate::harness::{AwsTestBed, KvctlRun, UP};
+use crate::harness::{AwsTestBed, UP};
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
 const VERIFY: &str = "verify all kvstore-dev --provider aws";

@@ -6,8 +6,9 @@ use kvclient::types::{BatchOperation, BatchRequest};
 use kvclient::{Client, Config, Options};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use testkit::wait::eventually;
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 #[test]
 fn admin_actions_prefix_deletes_and_refused_tokens_are_logged() {

@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
-use kvnode_runtime::clock;
 use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM};
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
+use testkit::wait;
 
 pub(crate) const SIGNALS: [Signal; 3] = [SIGINT, SIGTERM, SIGHUP];
 
@@ -37,16 +37,12 @@ impl BackgroundKvctl {
     /// Unlike the child's own `wait`, this keeps standard input open.
     #[track_caller]
     pub(crate) fn wait(&mut self) -> ExitStatus {
-        let deadline = clock::monotonic_now() + self.timeout;
-        loop {
-            if let Some(status) = self.child.try_wait().expect("a child") {
-                let output = fs::read(&self.log).expect("readable");
-                crate::printed_commands::assert_valid(&String::from_utf8_lossy(&output));
-                return status;
-            }
-            assert!(clock::monotonic_now() < deadline, "kvctl does not end: {}", self.output());
-            clock::pause_thread(Duration::from_millis(20));
-        }
+        let status = wait::until(self.timeout, || {
+            self.child.try_wait().expect("a child").ok_or_else(|| format!("kvctl does not end: {}", self.output()))
+        });
+        let output = fs::read(&self.log).expect("readable");
+        crate::printed_commands::assert_valid(&String::from_utf8_lossy(&output));
+        status
     }
 
     #[track_caller]

@@ -8,8 +8,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use testkit::wait::eventually;
+
 use super::background::BackgroundKvctl;
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 use crate::streams::closed_pipe;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);

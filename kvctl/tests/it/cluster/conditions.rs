@@ -16,8 +16,9 @@ use kvctl::provider::local::process::{ProcStat, ProcessRecord};
 use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 use serde_json::Value;
+use testkit::wait::{self, eventually};
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 use super::lock::signal;
 
 /// The timeout for a condition to appear or clear. Work counts as stalled only after 30 seconds.
@@ -212,15 +213,10 @@ impl ConditionTestBed {
     }
 
     fn await_status<T>(&self, what: &str, found: impl Fn(&Value) -> Option<T>) -> T {
-        let deadline = clock::monotonic_now() + CONDITION_TIMEOUT;
-        loop {
+        wait::until(CONDITION_TIMEOUT, || {
             let run = self.local.run("cluster status -o json");
-            if let Some(found) = serde_json::from_str(&run.stdout).ok().as_ref().and_then(&found) {
-                return found;
-            }
-            assert!(clock::monotonic_now() < deadline, "{what}: {run}");
-            clock::pause_thread(Duration::from_millis(250));
-        }
+            serde_json::from_str(&run.stdout).ok().as_ref().and_then(&found).ok_or_else(|| format!("{what}: {run}"))
+        })
     }
 
     fn data_dir(&self, node: &str) -> PathBuf {

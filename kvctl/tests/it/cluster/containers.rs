@@ -7,8 +7,9 @@ use std::path::Path;
 use std::process::{Child, Command};
 
 use serde_json::Value;
+use testkit::wait::eventually;
 
-use super::local::{eventually, free_ports};
+use super::local::free_ports;
 use crate::command::TestHome;
 
 /// The last node is not in the first ring.

@@ -5,8 +5,9 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
 use certificates::{CertificateAuthority, DEFAULT_CA_VALIDITY, DEFAULT_NODE_VALIDITY};
+use testkit::wait::eventually;
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 use crate::credential_scenarios::{self, ScenarioCluster, fake_clock_environment};
 
 fn run_scenario(fakes_clock: bool, scenario: fn(&ScenarioCluster<'_>)) {

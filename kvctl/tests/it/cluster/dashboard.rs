@@ -10,9 +10,10 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+use testkit::wait::eventually;
 
 use super::health::on_a_terminal;
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 /// Longer than the two seconds for which kvctl waits for nodes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);

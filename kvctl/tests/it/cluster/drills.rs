@@ -6,8 +6,9 @@ use std::process::Stdio;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
+use testkit::wait::eventually;
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 /// Flags that keep drills short for CI.
 const SHORT_DRILL_FLAGS: &str = "--for 2s --margin 1s -c 8";

@@ -7,9 +7,10 @@ use std::process::{Command, Stdio};
 
 use certificates::{CertificateAuthority, DEFAULT_CA_VALIDITY, write_private};
 use kvclient::{Client, Config};
+use testkit::wait::eventually;
 
 use super::lifecycle::{check_keys, write_keys};
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 use crate::command::TestHome;
 
 /// Runs kvctl on a pseudo-terminal, types a line, and returns the exit code.

@@ -4,7 +4,9 @@
 
 use std::process::{Command, Stdio};
 
-use super::local::{LocalTestCluster, eventually};
+use testkit::wait::eventually;
+
+use super::local::LocalTestCluster;
 
 /// Builds the first `cluster up` command, to be spawned in the background.
 fn first_up_command(local: &LocalTestCluster) -> Command {

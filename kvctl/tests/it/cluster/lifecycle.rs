@@ -33,10 +33,17 @@ fn first_up_prints_working_curl_command() {
     let reported = local.succeeds(&local.first_up());
     let context = serde_json::from_str::<Value>(&local.succeeds("context show -o json")).expect("a document");
     let first = context["endpoints"][0].as_str().expect("an endpoint");
-    let curl = reported.lines().find_map(|line| line.trim().strip_prefix("use it    ")).expect("a line to paste");
+    let curl = reported.lines().map(str::trim).find(|line| line.starts_with("curl ")).expect("a line to paste");
     assert!(reported.starts_with("Cluster local is up: 3 nodes in 3 zones; any one zone may fail.\n"), "{reported}");
-    assert!(curl.starts_with("curl --cacert ") && curl.contains(first), "{reported}");
-    let pasted = Command::new("sh").args(["-c", &format!("{curl} --silent --show-error --fail")]).output();
+    assert!(curl.contains(first), "{reported}");
+    // The proxy accepts connections, and never responds.
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").expect("bound");
+    let mut shell = Command::new("sh");
+    shell
+        .env_remove("no_proxy")
+        .env_remove("NO_PROXY")
+        .env("https_proxy", proxy.local_addr().expect("bound").to_string());
+    let pasted = shell.args(["-c", &format!("{curl} --silent --show-error --fail --max-time 20")]).output();
     let pasted = pasted.expect("sh runs");
     assert!(pasted.status.success(), "{curl}: {}", String::from_utf8_lossy(&pasted.stderr));
     assert_eq!(local.succeeds("kv get hello"), "world");

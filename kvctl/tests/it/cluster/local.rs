@@ -7,17 +7,14 @@ use std::collections::BTreeMap;
 use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use kvnode_runtime::clock;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
+use testkit::run::KvctlRun;
+use testkit::wait::eventually;
 
-use crate::command::{KvctlOutput, TestHome};
-
-/// The timeout of `eventually`.
-pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(15);
+use crate::command::TestHome;
 
 /// A cluster, usually named `local` and perhaps not started yet.
 pub(crate) struct LocalTestCluster {
@@ -80,7 +77,7 @@ impl LocalTestCluster {
     }
 
     /// Runs kvctl.
-    pub(crate) fn run(&self, line: &str) -> KvctlOutput {
+    pub(crate) fn run(&self, line: &str) -> KvctlRun {
         self.home.run(line)
     }
 
@@ -224,16 +221,6 @@ impl Drop for LocalTestCluster {
 fn kill_process(pid: u32) {
     // The process may have exited already.
     kill(Pid::from_raw(i32::try_from(pid).expect("a pid")), Signal::SIGKILL).ok();
-}
-
-/// Polls until the condition holds. Panics on timeout.
-#[track_caller]
-pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = clock::monotonic_now() + POLL_TIMEOUT;
-    while !holds() {
-        assert!(clock::monotonic_now() < deadline, "not within {} s: {what}", POLL_TIMEOUT.as_secs());
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Returns API, peer and gossip ports that are currently free on all addresses.

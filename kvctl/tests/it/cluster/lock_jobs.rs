@@ -6,8 +6,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use testkit::wait::eventually;
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 use super::lock::signal;
 
 const KVCTL: &str = env!("CARGO_BIN_EXE_kvctl");

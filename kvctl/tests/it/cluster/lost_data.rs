@@ -4,8 +4,10 @@
 use std::process::Command;
 use std::time::Duration;
 
+use testkit::wait::eventually;
+
 use super::background::BackgroundKvctl;
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 fn delete_stores(local: &LocalTestCluster) {
     for node in ["a1", "b1", "c1"] {

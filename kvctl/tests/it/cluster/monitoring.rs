@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use kvnode_runtime::clock;
 use serde_json::Value;
+use testkit::wait::eventually;
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 /// A rate needs two scrapes, and Prometheus takes a few seconds to discover its targets.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(90);

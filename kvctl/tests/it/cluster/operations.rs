@@ -5,7 +5,9 @@
 use std::fs;
 use std::process::Stdio;
 
-use super::local::{LocalTestCluster, eventually};
+use testkit::wait::eventually;
+
+use super::local::LocalTestCluster;
 
 const NODES: [&str; 3] = ["a1", "b1", "c1"];
 

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use kvnode_runtime::clock;
 use serde_json::{Value, json};
+use testkit::wait::eventually;
 
 use super::dashboard::DashboardProcess;
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 /// The time within which the dashboard must show a killed node.
 const MAX_DETECTION_TIME: Duration = Duration::from_secs(10);

@@ -1,7 +1,9 @@
 //! After two of three disks are lost, only a confirmed `ring force-recover` restores the cluster from the third.
 
+use testkit::wait::eventually;
+
 use super::lifecycle::{check_keys, write_keys};
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 #[test]
 fn force_recover_needs_lost_majority_and_confirmation() {

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use super::local::{LocalTestCluster, eventually};
+use testkit::wait::eventually;
+
+use super::local::LocalTestCluster;
 use super::maintenance::{restarted_since, running_values, write_spec};
 use super::rolling_refused::set_foreign_lease;
 use super::rolling_resumed::kill_roll_at_stage;

@@ -7,9 +7,10 @@ use std::process::Stdio;
 use kvclient::types::RingChangeRequest;
 use kvclient::{Client, Config};
 use serde_json::Value;
+use testkit::wait::eventually;
 
 use super::lifecycle::{check_keys, write_keys};
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 /// Returns the number of partitions on each node.
 #[track_caller]

@@ -8,8 +8,9 @@ use std::process::{Child, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+use testkit::wait::eventually;
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 /// The stages of one node's restart, in order, each as the field and value that identify its event.
 const STAGES: [(&str, &str); 7] = [

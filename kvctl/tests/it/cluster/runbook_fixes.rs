@@ -12,8 +12,9 @@ use std::time::Duration;
 use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 use testkit::transcript::{self, Step};
+use testkit::wait::{self, eventually};
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 use super::lock::signal;
 use crate::documents::repository_root;
 
@@ -73,15 +74,7 @@ pub(super) fn cluster_with_a_key() -> LocalTestCluster {
 }
 
 fn assert_recovers(local: &LocalTestCluster) {
-    let deadline = clock::monotonic_now() + RECOVERY_TIMEOUT;
-    loop {
-        let status = local.run("cluster status");
-        if status.exit == 0 {
-            break;
-        }
-        assert!(clock::monotonic_now() < deadline, "{status}");
-        clock::pause_thread(Duration::from_millis(250));
-    }
+    wait::until(RECOVERY_TIMEOUT, || local.run("cluster status").success());
     assert_eq!(local.succeeds("kv get canary --consistency all"), "alive");
 }
 

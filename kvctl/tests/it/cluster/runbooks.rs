@@ -7,8 +7,9 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use certificates::{CertificateAuthority, NodeCertificateRequest};
 use nix::sys::signal::Signal;
+use testkit::wait::eventually;
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 use super::lock::signal;
 
 const NODE_DOWN: &str = "runbooks/node-down.md";

@@ -7,10 +7,11 @@ use std::fs::{self, File};
 use std::process::{Command, Stdio};
 
 use nix::sys::signal::Signal::{self, SIGHUP, SIGTERM};
+use testkit::wait::{self, eventually};
 
 use super::background::{BackgroundKvctl, SIGNALS};
 use super::drills::is_stopped;
-use super::local::{LocalTestCluster, POLL_TIMEOUT, eventually};
+use super::local::LocalTestCluster;
 use super::lock::signal;
 use super::rolling_refused::set_foreign_lease;
 
@@ -19,7 +20,7 @@ fn start(local: &LocalTestCluster, line: &str) -> BackgroundKvctl {
 }
 
 fn spawn(local: &LocalTestCluster, command: &mut Command) -> BackgroundKvctl {
-    BackgroundKvctl::spawn(command, local.path("output"), POLL_TIMEOUT)
+    BackgroundKvctl::spawn(command, local.path("output"), wait::SHORT)
 }
 
 fn has_locked(local: &LocalTestCluster, pid: u32) -> bool {
@@ -136,7 +137,7 @@ fn each_signal_ends_a_prompt_and_changes_nothing() {
             fs::write(local.path("output"), "").expect("written");
             let mut kvctl = BackgroundKvctl {
                 log: local.path("output"),
-                timeout: POLL_TIMEOUT,
+                timeout: wait::SHORT,
                 child: command.spawn().expect("kvctl runs"),
             };
             drop(command);

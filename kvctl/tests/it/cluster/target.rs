@@ -7,8 +7,10 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use testkit::wait::eventually;
+
 use super::background::BackgroundKvctl;
-use super::local::{LocalTestCluster, eventually, free_ports};
+use super::local::{LocalTestCluster, free_ports};
 use crate::target_cases::{SECOND, SECOND_FILE, SELECTED, Selector, TargetCase, cases, rows};
 
 const ONE_NODE: &str = "zones: [a]\nreplicas: 1\naccept_zone_outage: true";

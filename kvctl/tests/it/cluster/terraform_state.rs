@@ -5,8 +5,9 @@ use std::process::{Child, Command, Stdio};
 
 use rand::{RngExt, SeedableRng};
 use sha2::{Digest, Sha256};
+use testkit::wait::eventually;
 
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 /// Each run adds a resource, and holds the lock until the file `go` exists.
 const MAIN_TF: &str = r#"

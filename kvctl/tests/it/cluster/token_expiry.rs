@@ -1,6 +1,8 @@
 //! A token that expires soon is warned of in the nodes' logs and by `doctor`, until it is replaced.
 
-use super::local::{LocalTestCluster, eventually};
+use testkit::wait::eventually;
+
+use super::local::LocalTestCluster;
 
 #[test]
 fn the_logs_and_doctor_warn_of_an_expiring_token() {

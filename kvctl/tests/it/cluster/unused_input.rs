@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use testkit::wait::eventually;
+
 use super::health::on_a_terminal;
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 #[test]
 fn a_value_that_looks_like_an_option_is_stored_with_a_warning() {

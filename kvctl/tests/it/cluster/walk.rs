@@ -18,6 +18,7 @@ use nix::unistd::Pid;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use testkit::run::{KILLED, KvctlRun};
 
 const NODES: [&str; 3] = ["a1", "b1", "c1"];
 const QUORUM: usize = 2;
@@ -109,13 +110,6 @@ impl Drop for QuorumWatch {
     }
 }
 
-struct Outcome {
-    /// `None` after a signal.
-    exit: Option<i32>,
-    /// Standard output and standard error, in the order in which a user sees them.
-    text: String,
-}
-
 struct Walk<C> {
     cluster: C,
     watch: QuorumWatch,
@@ -172,18 +166,18 @@ impl<C: WalkedCluster> Walk<C> {
 
         self.watch.set_excused(line.starts_with("cluster down"));
         let outcome = self.run_logged(&line, signal.map(|signal| (signal, delay)));
-        if outcome.exit.is_none() {
+        if outcome.exit == KILLED {
             self.wait(AFTERMATH);
         }
         self.wait(4 * POLL);
         self.watch.set_excused(false);
 
-        let is_refused_start = line.starts_with("node start") && outcome.exit == Some(13);
+        let is_refused_start = line.starts_with("node start") && outcome.exit == 13;
         assert!(
-            !is_refused_start || outcome.text.contains("--lock-timeout"),
+            !is_refused_start || outcome.stdout.contains("--lock-timeout"),
             "only another operator may prevent a start"
         );
-        if outcome.exit == Some(0) && !line.starts_with("cluster down") {
+        if outcome.exit == 0 && !line.starts_with("cluster down") {
             self.put();
         }
     }
@@ -196,7 +190,7 @@ impl<C: WalkedCluster> Walk<C> {
             assert!(count < MAX_ADVISED_COMMANDS, "{count} commands were not enough; the next is: {advice}");
 
             // A killed command keeps its lease or lock until that expires.
-            if self.run_logged(&advice, None).text.contains("--lock-timeout") {
+            if self.run_logged(&advice, None).stdout.contains("--lock-timeout") {
                 self.run_logged(&format!("{advice} --lock-timeout 10m"), None);
             }
         }
@@ -207,8 +201,8 @@ impl<C: WalkedCluster> Walk<C> {
         let began = clock::monotonic_now();
         let mut seen = (None, began);
         loop {
-            let Outcome { exit, text } = self.run("cluster status", None);
-            if exit == Some(0) && text.contains("HEALTHY") && !text.contains("warning:") {
+            let KvctlRun { exit, stdout: text, .. } = self.run("cluster status", None);
+            if exit == 0 && text.contains("HEALTHY") && !text.contains("warning:") {
                 return None;
             }
 
@@ -229,28 +223,28 @@ impl<C: WalkedCluster> Walk<C> {
 
     fn put(&mut self) {
         let key = format!("walk{}-{}", self.steps, self.acknowledged.len());
-        if self.run(&format!("kv put {key} value"), None).exit == Some(0) {
+        if self.run(&format!("kv put {key} value"), None).exit == 0 {
             self.acknowledged.push(key);
         }
     }
 
     fn assert_keys_are_kept(&mut self) {
-        let listed = self.run("kv list walk", None).text;
+        let listed = self.run("kv list walk", None).stdout;
         assert!(!self.acknowledged.is_empty(), "a healthy cluster has refused a put");
         for key in &self.acknowledged {
             assert!(listed.lines().any(|line| line == key), "{key} is lost:\n{listed}");
         }
     }
 
-    fn run_logged(&mut self, line: &str, interruption: Option<(Signal, Duration)>) -> Outcome {
+    fn run_logged(&mut self, line: &str, interruption: Option<(Signal, Duration)>) -> KvctlRun {
         log(&format!("$ kvctl {line}    # {interruption:?}"));
         let outcome = self.run(&format!("{line} --yes"), interruption);
-        log(&format!("{}# exit {:?}", outcome.text, outcome.exit));
+        log(&format!("{}# exit {}", outcome.stdout, outcome.exit));
         outcome
     }
 
     /// Runs kvctl, and sends it a signal after the given time.
-    fn run(&mut self, line: &str, mut interruption: Option<(Signal, Duration)>) -> Outcome {
+    fn run(&mut self, line: &str, mut interruption: Option<(Signal, Duration)>) -> KvctlRun {
         let path = self.cluster.file("walk.log");
         // A process that a killed kvctl has left behind keeps the previous file.
         drop(std::fs::remove_file(&path));
@@ -274,7 +268,7 @@ impl<C: WalkedCluster> Walk<C> {
 
         let text = read();
         crate::printed_commands::assert_valid(&text);
-        Outcome { exit: status.code(), text }
+        KvctlRun::new(status, text, String::new())
     }
 
     fn wait(&mut self, duration: Duration) {

@@ -13,9 +13,10 @@ use std::path::PathBuf;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
+use testkit::run::KvctlRun;
 
 use crate::cluster::free_ports;
-use crate::command::{KvctlOutput, TestHome};
+use crate::command::TestHome;
 
 const SSH: &str = include_str!("ssh.sh");
 const ANSIBLE: &str = include_str!("ansible_playbook.py");
@@ -50,7 +51,7 @@ impl FakeHosts {
         self.home.path().join("programs")
     }
 
-    fn run(&self, line: &str) -> KvctlOutput {
+    fn run(&self, line: &str) -> KvctlRun {
         self.home.run_with(line, &[("PATH", &self.search_path())])
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use kvnode_runtime::clock;
 use serde_json::{Value, json};
+use testkit::run::KvctlRun;
 
 use super::hypervisor::Hypervisor;
 use crate::lab::{BRIDGE_ADDRESS, LabNetwork, wait_until};
@@ -25,14 +26,6 @@ const TICK: Duration = Duration::from_millis(250);
 
 pub(super) fn tests_directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests")
-}
-
-/// The result of a command.
-#[derive(Debug)]
-pub(super) struct OperatorRun {
-    pub(super) exit: Option<i32>,
-    /// Standard output and standard error.
-    pub(super) output: String,
 }
 
 /// The emulator's process. It ends, with its proxy, when its standard input closes.
@@ -147,7 +140,7 @@ impl EmulatedAccount {
 
     /// Runs kvctl and asserts its exit code.
     #[track_caller]
-    pub(super) fn kvctl(&mut self, line: &str, exit: i32) -> OperatorRun {
+    pub(super) fn kvctl(&mut self, line: &str, exit: i32) -> KvctlRun {
         self.finish(self.kvctl_command(line), exit, |_, _| {})
     }
 
@@ -159,7 +152,7 @@ impl EmulatedAccount {
         mut command: Command,
         exit: i32,
         mut watch: impl FnMut(&mut Hypervisor, &Child),
-    ) -> OperatorRun {
+    ) -> KvctlRun {
         let path = self.lab.dir.join("output");
         let file = File::create(&path).expect("a file");
         let mut child = command.stdout(file.try_clone().expect("the file")).stderr(file).spawn().expect("it starts");
@@ -180,10 +173,10 @@ impl EmulatedAccount {
             watch(&mut self.hypervisor, &child);
             clock::pause_thread(TICK);
         };
-        let run = OperatorRun { exit: status.code(), output: std::fs::read_to_string(path).expect("its output") };
-        crate::printed_commands::assert_valid(&run.output);
+        let run = KvctlRun::new(status, std::fs::read_to_string(path).expect("its output"), String::new());
+        crate::printed_commands::assert_valid(&run.stdout);
         let denied = self.hypervisor.world().denied;
-        assert_eq!(run.exit, Some(exit), "{}\ndenied: {denied:?}{}", run.output, self.hypervisor.logs());
+        assert_eq!(run.exit, exit, "{}\ndenied: {denied:?}{}", run.stdout, self.hypervisor.logs());
         run
     }
 

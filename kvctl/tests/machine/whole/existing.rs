@@ -31,7 +31,7 @@ fn run_as_owner(account: &mut EmulatedAccount, arguments: &[&str]) -> String {
     let mut command = account.command(&emulator::python());
     command.env("AWS_ACCESS_KEY_ID", "owner").env("AWS_DEFAULT_REGION", "us-east-1");
     command.arg("-B").arg(tests_directory().join("aws/emulator/owner.py")).args(arguments);
-    account.finish(command, 0, |_, _| {}).output.trim().to_owned()
+    account.finish(command, 0, |_, _| {}).stdout.trim().to_owned()
 }
 
 #[test]
@@ -43,13 +43,13 @@ fn the_full_scenario_passes_in_an_isolated_vpc_with_the_sdk() {
     let mut account = account_without_internet(1);
     account.hypervisor.image_has_exporter = true;
     let vpc = run_as_owner(&mut account, &["vpc"]);
-    let file = account.kvctl(&format!("cluster init {PROJECT}-dev --vpc {vpc} --to - --quiet"), 0).output;
+    let file = account.kvctl(&format!("cluster init {PROJECT}-dev --vpc {vpc} --to - --quiet"), 0).stdout;
     let file = file.replace("deletion_protection: true", "");
     let file = format!("{file}instance_profile: team-nodes\nflow_log_role: team-flow-logs\n");
     std::fs::write(account.lab.dir.join("cluster.yaml"), file).expect("written");
     for role in ["nodes", "flow-logs"] {
         let [trust, policy] = ["--trust", ""]
-            .map(|flag| account.kvctl(&format!("aws policy -f cluster.yaml --quiet --role {role} {flag}"), 0).output);
+            .map(|flag| account.kvctl(&format!("aws policy -f cluster.yaml --quiet --role {role} {flag}"), 0).stdout);
         run_as_owner(&mut account, &["role", &format!("team-{role}"), &trust, &policy]);
     }
     let before = run_as_owner(&mut account, &["describe"]);

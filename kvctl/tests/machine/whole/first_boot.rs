@@ -47,7 +47,7 @@ fn fail_boot_during_up(
             reported_at.get_or_insert_with(clock::monotonic_now);
         }
     });
-    assert!(run.output.contains(&explanation) && run.output.contains("| Input/output error"), "{}", run.output);
+    assert!(run.stdout.contains(&explanation) && run.stdout.contains("| Input/output error"), "{}", run.stdout);
     let [failed_at, reported_at] = [failed_at, reported_at].map(|at| at.unwrap_or_else(clock::monotonic_now));
     let delay = reported_at.duration_since(failed_at);
     assert!(delay < Duration::from_secs(60), "reported after {delay:?}");
@@ -64,7 +64,7 @@ pub(super) fn await_log(account: &mut EmulatedAccount, node: &str, text: &str) {
 
 /// Asserts that `kvctl logs` shows the failed boot, and then removes its cause.
 fn read_logs_and_repair(account: &mut EmulatedAccount, node: &str, exit: i32) {
-    let logs = account.kvctl(&format!("logs --node {node}"), exit).output;
+    let logs = account.kvctl(&format!("logs --node {node}"), exit).stdout;
     assert!(logs.contains(&format!("Z {node} kvstore: FAILED in step")), "{logs}");
     account.hypervisor.guest(node).expect("it runs").host.run(&format!("rm /{OVERRIDES}/*"));
 }
@@ -108,7 +108,7 @@ fn run_failed_boot_scenario(engine: &str, zones: &str, [with_agent, agentless, c
     account.finish(up(&account), 0, |_, _| {});
     assert!(boot_log(&account.hypervisor, agentless).contains("kvstore: done"), "up ended before the last node served");
     assert_eq!(account.hypervisor.launched, 3, "no instance was replaced");
-    assert!(account.finish(up(&account), 0, |_, _| {}).output.contains("No changes"));
+    assert!(account.finish(up(&account), 0, |_, _| {}).stdout.contains("No changes"));
 
     // Changing a volume in place must not bring back the tag that permits erasing it.
     let changed = specification.replace("volume_gib: 1", "volume_gib: 2\ntags: {team: data}");
@@ -144,12 +144,12 @@ fn a_failed_boot_stops_a_change_of_the_instance_type_and_the_next_up_completes_i
     let change = account.kvctl_command(UP);
     fail_boot_during_up(&mut account, change, ("a1", "user"), |_| true);
     assert_eq!(account.hypervisor.launched, 4, "only one instance was replaced");
-    assert_eq!(account.kvctl("kv get greeting", 0).output.trim(), "hello");
+    assert_eq!(account.kvctl("kv get greeting", 0).stdout.trim(), "hello");
 
     read_logs_and_repair(&mut account, "a1", 0);
     account.kvctl(UP, 0);
     assert_eq!(account.hypervisor.launched, 6);
-    assert_eq!(account.kvctl("kv get greeting", 0).output.trim(), "hello");
+    assert_eq!(account.kvctl("kv get greeting", 0).stdout.trim(), "hello");
 }
 
 #[test]

@@ -165,10 +165,10 @@ fn the_acceptance_run_asks_first_and_cleans_up_after_a_failure_or_an_interruptio
     let mut account = EmulatedAccount::new(TIME_SCALE);
     let mut in_ci = acceptance_command(&mut account, "sdk", "yes\n");
     in_ci.env("CI", "true");
-    assert!(account.finish(in_ci, 2, |_, _| {}).output.contains("never runs in CI"));
+    assert!(account.finish(in_ci, 2, |_, _| {}).stdout.contains("never runs in CI"));
     for reply in ["", "no\n"] {
         let declined = acceptance_command(&mut account, "sdk", reply);
-        let output = account.finish(declined, 2, |_, _| {}).output;
+        let output = account.finish(declined, 2, |_, _| {}).stdout;
         assert!(output.contains("USD an hour") && output.contains("Nothing was created"), "{output}");
     }
     assert_eq!(account.hypervisor.launched, 0);

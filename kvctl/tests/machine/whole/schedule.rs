@@ -49,13 +49,13 @@ fn repair_on_a_schedule(engine: &str) {
     terminate(&mut account, "b1");
     let mut scheduled = account.kvctl_command(commands()[0]);
     scheduled.envs(tools).env("KVCTL_STATE_DIR", account.lab.dir.join("schedule"));
-    let output = account.finish(scheduled, 0, |_, _| {}).output;
+    let output = account.finish(scheduled, 0, |_, _| {}).stdout;
 
     assert!(output.contains("1 node repaired"), "{output}");
     assert_eq!((account.hypervisor.launched, account.hypervisor.volume_of("b1")), (4, volume));
     for key in 0..KEYS {
         assert_eq!(
-            account.kvctl(&format!("kv get key{key} --consistency all"), 0).output.trim(),
+            account.kvctl(&format!("kv get key{key} --consistency all"), 0).stdout.trim(),
             format!("value{key}")
         );
     }

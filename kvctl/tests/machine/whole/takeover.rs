@@ -21,7 +21,7 @@ fn take_over(engine: &str, expected_launches: usize) {
     let mut command = account.command(&emulator::python());
     command.envs(tools).arg("-B").arg(tests_directory().join("acceptance/takeover.py")).arg(engine);
     command.args([previous, needs::daemon_path()].map(|kvnode| kvnode.with_file_name("")));
-    eprintln!("{}", account.finish(command, 0, |_, _| {}).output);
+    eprintln!("{}", account.finish(command, 0, |_, _| {}).stdout);
     assert_eq!(account.hypervisor.launched, expected_launches);
     assert_eq!(account.hypervisor.world().denied, [""; 0]);
     account.assert_neighbours_unchanged();

@@ -21,11 +21,11 @@ fn fail_on_a_corrupt_volume(account: &mut EmulatedAccount, node: &str) -> String
             checksum = Some(hypervisor.disk(&volume).checksum());
         }
     });
-    assert!(run.output.contains(&format!("the first boot of {node} failed in step volume")), "{}", run.output);
-    let logs = account.kvctl(&format!("logs --node {node}"), 0).output;
+    assert!(run.stdout.contains(&format!("the first boot of {node} failed in step volume")), "{}", run.stdout);
+    let logs = account.kvctl(&format!("logs --node {node}"), 0).stdout;
     assert!(logs.contains(&format!("{volume} has no readable file system")), "{logs}");
     assert_eq!(Some(account.hypervisor.disk(&volume).checksum()), checksum, "the failed boot changed the volume");
-    assert_eq!(account.kvctl("kv get greeting", 0).output.trim(), "hello");
+    assert_eq!(account.kvctl("kv get greeting", 0).stdout.trim(), "hello");
     volume
 }
 
@@ -43,7 +43,7 @@ fn run_the_runbooks_aws_command(account: &mut EmulatedAccount, volume: &str) {
 
 /// Returns a node's logs, after asserting that they cover both the failed boot and the successful one.
 fn logs_of_a_completed_boot(account: &mut EmulatedAccount, node: &str) -> String {
-    let logs = account.kvctl(&format!("logs --node {node} --tail 1000"), 0).output;
+    let logs = account.kvctl(&format!("logs --node {node} --tail 1000"), 0).stdout;
     assert!(logs.contains("kvstore: FAILED") && logs.contains("kvstore: done"), "{logs}");
     logs
 }
@@ -78,6 +78,6 @@ fn the_runbook_repairs_one_volume_and_erases_another() {
         let text = String::from_utf8_lossy(&status.stdout).into_owned();
         if status.status.success() && text.contains("HEALTHY") { Ok(()) } else { Err(text) }
     });
-    assert_eq!(account.kvctl("kv get greeting --consistency all", 0).output.trim(), "hello");
+    assert_eq!(account.kvctl("kv get greeting --consistency all", 0).stdout.trim(), "hello");
     assert_eq!(account.hypervisor.world().denied, [""; 0]);
 }

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvclient::{Client, Config, PutOptions};
 use kvnode_runtime::clock;
+use testkit::wait::eventually;
 
-use super::super::local::eventually;
 use super::{LocalTestCluster, run_with_input};
 
 /// The default key count of the resume test. `make test-deep` uses more.

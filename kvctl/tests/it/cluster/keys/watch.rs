@@ -6,8 +6,9 @@ use std::process::{Child, Stdio};
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
+use testkit::wait::eventually;
 
-use super::super::local::{LocalTestCluster, eventually};
+use super::super::local::LocalTestCluster;
 use super::super::lock::signal;
 use super::super::lock_jobs::{await_lines, is_running};
 

@@ -9,7 +9,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 
-use crate::cluster::local::{LocalTestCluster, eventually};
+use testkit::wait::eventually;
+
+use crate::cluster::local::LocalTestCluster;
 
 fn write(local: &LocalTestCluster, name: &str, text: &str) {
     fs::write(local.path(name), text).expect("written");
