@@ -34,7 +34,10 @@ pub(crate) enum Admission<'a> {
     /// The operation begins anew, and leaves any unfinished roll alone.
     Proceed,
     /// The operation takes this roll over.
-    Resume(&'a RollJournal),
+    Resume(
+        #[cfg_attr(not(feature = "aws"), expect(dead_code, reason = "only a replacement reads the roll"))]
+        &'a RollJournal,
+    ),
 }
 
 /// Returns how `operation` deals with what is unfinished.

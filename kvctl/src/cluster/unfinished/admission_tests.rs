@@ -1,7 +1,7 @@
 //! The answer to every operation for every combination of markers, as release 0.7.0 gives it.
 
 use super::*;
-use crate::cluster::unfinished::RepairRecord;
+use crate::cluster::unfinished::repair_record::RepairRecord;
 use crate::rolling::change::RollChange;
 use crate::rolling::journal::JournalOptions;
 

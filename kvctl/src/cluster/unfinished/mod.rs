@@ -16,4 +16,5 @@ pub(crate) use self::markers::Unfinished;
 #[cfg(feature = "aws")]
 pub(crate) use self::markers::{REPLACEMENT_ID_PREFIX, RollKind};
 pub(crate) use self::notices::UnfinishedReport;
+#[cfg(feature = "aws")]
 pub(crate) use self::repair_record::RepairRecord;
