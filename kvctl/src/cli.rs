@@ -14,8 +14,9 @@ use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::commands::{
-    aws, bench, certs, cluster, compact, compare, completions, context, dashboard, doctor, drill, explain, helm_hook,
-    inventory, kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform, tfstate, token, verify,
+    aws, bench, certs, cluster, compact, compare, completions, consul_proxy, context, dashboard, doctor, drill,
+    explain, helm_hook, inventory, kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform,
+    tfstate, token, verify,
 };
 use crate::exit_code;
 pub use crate::settings::GlobalArgs;
@@ -53,6 +54,12 @@ pub enum Command {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  kvctl tfstate list\n  kvctl tfstate versions shop/prod")]
     Tfstate(tfstate::Command),
+    /// Serve Consul's key and session API on a local port
+    ///
+    /// Lets Patroni, Traefik, consul-template and other clients of Consul's keys use the cluster. Each request must
+    /// bring a token of the cluster; the context's token is never used. Runs until it gets SIGTERM or Ctrl-C.
+    #[command(after_help = "Example:\n  kvctl consul-proxy --sessions service/sessions/")]
+    ConsulProxy(consul_proxy::ConsulProxyArgs),
     /// Back up all keys to a directory, a file or S3, once or on a schedule
     Backup(kv::backup::BackupArgs),
     /// Restore a backup; existing keys are kept unless --overwrite is given
@@ -270,6 +277,7 @@ mod tests {
           kv               Read and write keys
           lock             Run a command while holding a lock
           tfstate          Inspect the Terraform states that are stored in the cluster
+          consul-proxy     Serve Consul's key and session API on a local port
           backup           Back up all keys to a directory, a file or S3, once or on a schedule
           restore          Restore a backup; existing keys are kept unless --overwrite is given
          Observe and test:

@@ -168,16 +168,22 @@ impl Session {
     /// # Errors
     /// The context's CA or token file cannot be used.
     pub fn client_of(&self, context: &ClusterContext, timeout: Duration) -> Result<Client, CommandError> {
-        let (ca_pem, token) = read_secrets(context)?;
+        let config = self.config_without_token(context)?;
+        let config = kvclient::Config { token: Some(read_token(context)?), timeout, ..config };
+        let client = Client::new(&config).map_err(|error| CommandError::unusable(&context.ca_file, &error))?;
+        Ok(client.following_files(&context.ca_file, &context.token_file))
+    }
+
+    /// Returns the endpoints and the CA of a context's cluster. It does not read the token file.
+    pub(crate) fn config_without_token(&self, context: &ClusterContext) -> Result<kvclient::Config, CommandError> {
+        let ca_pem = read_ca(context)?;
         // Tunnels to nodes in AWS, once this session has opened them, replace the context's own endpoints.
         let tunnels = if context.aws.is_some() { self.tunnel_endpoints.get() } else { None };
         let endpoints = tunnels.unwrap_or(&context.endpoints).iter().map(|endpoint| routes::resolve(endpoint));
-        let mut config = kvclient::Config::new(endpoints.collect(), ca_pem, Some(token));
+        let mut config = kvclient::Config::new(endpoints.collect(), ca_pem, None);
         // A tunnel listens on this machine, so the host name in its endpoint must resolve to the loopback address.
         config.names = tunnels.into_iter().flatten().filter_map(|endpoint| loopback_mapping(endpoint)).collect();
-        config.timeout = timeout;
-        let client = Client::new(&config).map_err(|error| CommandError::unusable(&context.ca_file, &error))?;
-        Ok(client.following_files(&context.ca_file, &context.token_file))
+        Ok(config)
     }
 
     /// Returns the directory of a local cluster.
@@ -207,25 +213,33 @@ pub(crate) fn loopback_mapping(endpoint: &str) -> Option<(String, IpAddr)> {
 /// # Errors
 /// A file is missing or cannot be read: exit 15.
 pub fn read_secrets(context: &ClusterContext) -> Result<(Vec<u8>, String), CommandError> {
-    let missing = |path: &Path| {
+    Ok((read_ca(context)?, read_token(context)?))
+}
+
+fn read_ca(context: &ClusterContext) -> Result<Vec<u8>, CommandError> {
+    let trust = Trust::parse(&context.ca_file);
+    let ca_file_content = match trust.file() {
+        Some(file) => read_secret_file(context, file)?,
+        // The context trusts only the system's roots, which `to_pem` adds.
+        None => Vec::new(),
+    };
+    Ok(trust.to_pem(&ca_file_content))
+}
+
+fn read_token(context: &ClusterContext) -> Result<String, CommandError> {
+    let token = read_secret_file(context, &context.token_file)?;
+    Ok(String::from_utf8_lossy(&token).trim().to_owned())
+}
+
+fn read_secret_file(context: &ClusterContext, path: &Path) -> Result<Vec<u8>, CommandError> {
+    read_bounded(path, MAX_SECRET_BYTES)?.ok_or_else(|| {
         let remedy = match context.provider.as_str() {
             REMOTE => "ask the cluster's operator for it; to see the expected path: kvctl context show",
             _ if path.ends_with("admin.token") => secrets::LOST_ADMIN_TOKEN_HINT,
             _ => "check the path, or restore the file from a copy; see: kvctl context show",
         };
         CommandError::new(Exit::Credentials, format!("{} is missing", path.display())).hint(remedy)
-    };
-
-    let trust = Trust::parse(&context.ca_file);
-    let ca_file_content = match trust.file() {
-        Some(file) => read_bounded(file, MAX_SECRET_BYTES)?.ok_or_else(|| missing(file))?,
-        // The context trusts only the system's roots, which `to_pem` adds.
-        None => Vec::new(),
-    };
-    let ca_pem = trust.to_pem(&ca_file_content);
-
-    let token = read_bounded(&context.token_file, MAX_SECRET_BYTES)?.ok_or_else(|| missing(&context.token_file))?;
-    Ok((ca_pem, String::from_utf8_lossy(&token).trim().to_owned()))
+    })
 }
 
 // Names of release 0.3.0.

@@ -143,6 +143,12 @@ impl LoadTarget {
         self.address
     }
 
+    #[doc(hidden)]
+    #[must_use]
+    pub fn authorization(&self) -> &HeaderValue {
+        &self.authorization
+    }
+
     /// Opens a TLS connection, offering this application protocol.
     ///
     /// # Errors

@@ -9,6 +9,8 @@ pub mod cluster;
 pub mod compact;
 pub mod compare;
 pub mod completions;
+#[doc(hidden)]
+pub mod consul_proxy;
 pub mod context;
 pub mod dashboard;
 pub mod doctor;
@@ -98,6 +100,7 @@ async fn run_prepared(session: &Session, target: Option<&Target>, command: &Comm
         Command::Logs(logs) => logs::run_on(session, Target::declared(target), logs).await,
         Command::Terraform(command) => terraform::run_on(session, Target::declared(target), command).await,
         Command::Tfstate(command) => tfstate::run(session, command).await,
+        Command::ConsulProxy(args) => consul_proxy::run(session, args).await,
         Command::Token(command) => token::run_on(session, Target::declared(target), command).await,
         Command::Certs(command) => certs::run_on(session, Target::declared(target), command).await,
         Command::Aws(command) => aws::run_on(session, Target::declared(target), command),

@@ -85,6 +85,7 @@ impl<'a> CommandProperties<'a> {
                 Self { may_work_offline: true, ..Self::through_api(Effect::Writes, ApiAccess::Keys) }
             }
             Command::Lock(_) | Command::Backup(_) => Self::through_api(Effect::Writes, ApiAccess::Keys),
+            Command::ConsulProxy(_) => Self::through_api(Effect::Writes, ApiAccess::Keys).without_idle_notice(),
             Command::Repair(_) | Command::Compact(_) => Self::through_api(Effect::Writes, ApiAccess::EachNode),
             Command::Top(_) => Self::through_api(Effect::Reads, ApiAccess::Nodes(None)).without_idle_notice(),
             // The benchmark opens no SSM tunnels, because in AWS it measures the load balancer.

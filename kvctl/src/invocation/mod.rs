@@ -19,6 +19,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::interruption::Interruption;
 use crate::session::Session;
+use crate::settings::endpoint::waive_token;
 use crate::settings::{Environment, Settings};
 use crate::ui;
 
@@ -45,7 +46,11 @@ fn execute(mut cli: Cli) -> Result<ExitCode, CommandError> {
         _ => check_global_options(&cli)?,
     }
 
-    let settings = Settings::resolve(&cli.global, &Environment::of_process())?;
+    let environment = Environment::of_process();
+    if matches!(cli.command, Command::ConsulProxy(_)) {
+        waive_token(&mut cli.global, &environment.reach);
+    }
+    let settings = Settings::resolve(&cli.global, &environment)?;
     let mut session = Session::with_grammar(cli::grammar, settings);
 
     // `lock` passes signals on to its job instead of stopping.

@@ -162,6 +162,15 @@ pub struct ConnectionEnv {
     pub token_file: Option<PathBuf>,
 }
 
+/// Completes the connection options of a command that reads no token, so that an endpoint and a CA are enough.
+pub(crate) fn waive_token(global: &mut GlobalArgs, env: &ConnectionEnv) {
+    let has_flags = !global.endpoint.is_empty() || global.ca_file.is_some();
+    let has_variables = global.context.is_none() && (env.endpoint.is_some() || env.ca_file.is_some());
+    if has_flags || has_variables {
+        global.token_file.get_or_insert_with(|| "/dev/null".into());
+    }
+}
+
 /// Returns the connection flags that suggested commands must repeat.
 #[must_use]
 pub fn connection_flags(global: &GlobalArgs) -> Vec<(&'static str, String)> {

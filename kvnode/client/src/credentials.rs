@@ -33,7 +33,7 @@ struct FollowedFiles {
     trust: Trust,
     /// The content of the CA file at the last reading.
     ca_content: Vec<u8>,
-    token_file: PathBuf,
+    token_file: Option<PathBuf>,
     next_reload: Instant,
 }
 
@@ -62,10 +62,10 @@ impl Credentials {
         Ok(Self { state: Mutex::new(state) })
     }
 
-    pub(super) fn follow(&self, ca_file: &Path, token_file: &Path) {
+    pub(super) fn follow(&self, ca_file: &Path, token_file: Option<&Path>) {
         // The program may change its working directory later.
         let trust = Trust::parse(&Trust::parse(ca_file).to_setting());
-        let token_file = std::path::absolute(token_file).unwrap_or_else(|_| token_file.to_owned());
+        let token_file = token_file.map(|file| std::path::absolute(file).unwrap_or_else(|_| file.to_owned()));
         let next_reload = clock::monotonic_now() + RELOAD_INTERVAL;
         self.state().files = Some(FollowedFiles { trust, ca_content: Vec::new(), token_file, next_reload });
     }
@@ -142,7 +142,8 @@ impl CredentialState {
         }
         files.next_reload = now + RELOAD_INTERVAL;
 
-        let token = read_again(&files.token_file).and_then(|bytes| parse_token(str::from_utf8(&bytes).ok()?).ok());
+        let token_content = files.token_file.as_deref().and_then(read_again);
+        let token = token_content.and_then(|bytes| parse_token(str::from_utf8(&bytes).ok()?).ok());
         if token.is_some() && token != self.current.authorization {
             self.current.authorization = token;
             self.current.generation += 1;

@@ -165,7 +165,15 @@ impl Client {
     /// rotation. `ca_file` is a [`Trust`] setting. [`Client::from_env`] does this by itself.
     #[must_use]
     pub fn following_files(self, ca_file: &Path, token_file: &Path) -> Self {
-        self.credentials.follow(ca_file, token_file);
+        self.credentials.follow(ca_file, Some(token_file));
+        self
+    }
+
+    /// Like [`Client::following_files`], for a client whose token comes from no file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn following_ca_file(self, ca_file: &Path) -> Self {
+        self.credentials.follow(ca_file, None);
         self
     }
 

@@ -38,6 +38,7 @@ const KEYS: &[Row] = &[
     ("tfstate list -o json", 0),
     ("tfstate versions missing", 1),
     ("tfstate show missing", 1),
+    ("consul-proxy --ca-file missing.pem", 15),
     ("bench --duration 1s --warmup 0s -c 1 --keys 10 --prefix app/bench/ -o jsonl", 0),
 ];
 

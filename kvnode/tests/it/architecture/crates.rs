@@ -7,6 +7,7 @@ pub(super) const CRATES: &[&str] = &[
     "infra",
     "infra/packets",
     "kvctl",
+    "kvctl/consul",
     "kvctl/formats",
     "kvnode",
     "kvnode/api",

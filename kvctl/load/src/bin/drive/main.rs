@@ -5,6 +5,7 @@
 #![expect(clippy::print_stdout, reason = "its output is its purpose")]
 
 mod clients;
+mod consul;
 mod counters;
 mod direct;
 mod etcd;
@@ -18,6 +19,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clients::{BatchClient, CoordinationClient};
+use consul::ConsulClient;
 use direct::DirectClient;
 use etcd::EtcdClient;
 use futures_util::future::try_join_all;
@@ -48,6 +50,7 @@ enum Protocol {
     Kvstore,
     Etcd,
     Redis,
+    Consul,
 }
 
 #[derive(Deserialize)]
@@ -126,6 +129,12 @@ async fn run_job(job: &BenchmarkJob, targets: &[LoadTarget]) -> Result<Value, Er
         (Protocol::Etcd, Some(task)) => drive_task::<EtcdClient>(job, task, targets).await,
         (Protocol::Redis, None) => drive::<RedisClient>(job, targets).await,
         (Protocol::Redis, Some(_)) => Err("Redis takes only puts and gets".into()),
+        (Protocol::Consul, None) => drive::<ConsulClient>(job, targets).await,
+        (Protocol::Consul, Some(BenchmarkTask::Watch)) => {
+            let plan = build_load_plan(job)?;
+            summarize_task(job, &plan, consul::time_wake_ups(targets, &plan)).await
+        }
+        (Protocol::Consul, Some(_)) => Err("Consul takes only puts, gets and watches".into()),
     }
 }
 
@@ -196,8 +205,17 @@ async fn drive_task<C: CoordinationClient>(
     targets: &[LoadTarget],
 ) -> Result<Value, Error> {
     let plan = build_load_plan(job)?;
+    summarize_task(job, &plan, tasks::run::<C>(task, targets, &plan)).await
+}
+
+/// Runs a task that returns its latencies in nanoseconds.
+async fn summarize_task(
+    job: &BenchmarkJob,
+    plan: &LoadPlan,
+    task: impl Future<Output = Result<Vec<u64>, LoadFailure>>,
+) -> Result<Value, Error> {
     let mut latencies = Histogram::new(HISTOGRAM_SIGNIFICANT_DIGITS)?;
-    let (measured, cpu_micros) = tokio::join!(tasks::run::<C>(task, targets, &plan), cpu_time(job, &plan));
+    let (measured, cpu_micros) = tokio::join!(task, cpu_time(job, plan));
     for nanos in measured.map_err(LoadFailure::name)? {
         latencies.record(nanos)?;
     }

@@ -1,0 +1,134 @@
+//! The cluster as a [`Store`], and the client of each token.
+//!
+//! No client exists without a request's token, so the proxy has no authority of its own.
+
+use std::path::PathBuf;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kvclient::{Changed, Client, Config, Form, ListQuery, Options, Precondition, PutOptions, Renewed, WriteError};
+use kvnode_api::limits::MAX_LIST_KEYS;
+use kvnode_api::types::ListItem;
+use kvnode_api::{key_text, media};
+use lru::LruCache;
+use parking_lot::Mutex;
+
+use crate::failure::Failure;
+use crate::indexes::Fingerprint;
+use crate::limits::{CALL_TIMEOUT, MAX_TOKENS};
+use crate::store::{Change, Entry, Page, Store, WriteFailure};
+
+/// The maker of a request.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(crate) token: Fingerprint,
+    pub(crate) client: Client,
+}
+
+pub(crate) struct Callers {
+    config: Config,
+    ca_file: PathBuf,
+    clients: Mutex<LruCache<Fingerprint, Client>>,
+}
+
+impl Callers {
+    pub(crate) fn new(config: Config, ca_file: PathBuf) -> Self {
+        let config = Config { token: None, timeout: CALL_TIMEOUT, ..config };
+        Self { config, ca_file, clients: Mutex::new(LruCache::new(MAX_TOKENS)) }
+    }
+
+    /// Returns the caller with this token. Only the nodes know whether the token is valid.
+    pub(crate) fn find(&self, token: &str) -> Result<Caller, Failure> {
+        let connect = || {
+            let config = Config { token: Some(token.to_owned()), ..self.config.clone() };
+            let client = Client::new(&config).map_err(|error| Failure::Denied(error.to_string()))?;
+            Ok::<_, Failure>(client.following_ca_file(&self.ca_file).balanced().listing_history(false))
+        };
+
+        let token = Fingerprint::of([token]);
+        let client = self.clients.lock().try_get_or_insert(token, connect)?.clone();
+        Ok(Caller { token, client })
+    }
+}
+
+impl Store for Client {
+    async fn get(&self, key: &[u8]) -> Result<Option<Entry>, Failure> {
+        let found = Client::get(self, key, Options::default()).await.map_err(|error| to_failure(&error))?;
+        Ok(found.map(|found| Entry {
+            key: key.to_vec(),
+            value: found.value,
+            etag: found.etag,
+            content_type: found.content_type,
+            content_encoding: found.content_encoding,
+            has_ttl: found.expires_at.is_some(),
+        }))
+    }
+
+    async fn list(&self, prefix: &[u8], with_values: bool, cursor: Option<String>) -> Result<Page, Failure> {
+        let query = ListQuery {
+            prefix: prefix.to_vec(),
+            limit: Some(MAX_LIST_KEYS),
+            form: Some(if with_values { Form::Records } else { Form::Details }),
+            cursor,
+            ..ListQuery::default()
+        };
+        let page = Client::list(self, &query).await.map_err(|error| to_failure(&error))?;
+
+        let entries = page.items.into_iter().map(decode_item).collect::<Option<_>>();
+        let malformed = || Failure::Unavailable("a node sent a malformed listing; check the endpoints".to_owned());
+        Ok(Page { entries: entries.ok_or_else(malformed)?, next: page.next })
+    }
+
+    async fn write(&self, key: &[u8], precondition: &Precondition, change: Change) -> Result<bool, WriteFailure> {
+        let is_done = |changed| matches!(changed, Changed::Done(_));
+        let result = match change {
+            Change::Put { value, content_type, ttl } => {
+                let put = PutOptions { content_type: Some(content_type), ttl, ..PutOptions::default() };
+                self.compare_and_set(key, precondition, Some(value), &put).await.map(is_done)
+            }
+            Change::Rewrite(entry) => {
+                // The client cannot send a Content-Encoding, but nodes accept it in the form in which they store it.
+                let coding = entry.content_encoding.as_deref().map(str::as_bytes);
+                let stored_type = media::join(entry.content_type.as_deref().map(str::as_bytes), coding);
+                let stored_type =
+                    stored_type.map_err(|reason| WriteFailure::NotApplied(Failure::Unavailable(reason)))?;
+                let put =
+                    PutOptions { content_type: stored_type.as_deref().map(str::to_owned), ..PutOptions::default() };
+                self.put_keeping_ttl(key, entry.value, &put, Some(precondition)).await.map(is_done)
+            }
+            Change::Renew(ttl) => {
+                let etag = if let Precondition::Is(etag) = precondition { Some(etag.as_str()) } else { None };
+                let renewed = self.renew_with_retries(key, ttl, etag, Options::default()).await;
+                renewed.map(|renewed| matches!(renewed, Renewed::Done { .. }))
+            }
+            Change::Delete => self.compare_and_set(key, precondition, None, &PutOptions::default()).await.map(is_done),
+        };
+
+        result.map_err(|error| match error {
+            WriteError::NotApplied(error) => WriteFailure::NotApplied(to_failure(&error)),
+            WriteError::Unknown(cause) => {
+                WriteFailure::Unknown(Failure::Unavailable(format!("the write may still be applied: {cause}")))
+            }
+            other => WriteFailure::Unknown(Failure::Unavailable(other.to_string())),
+        })
+    }
+}
+
+fn decode_item(item: ListItem) -> Option<Entry> {
+    Some(Entry {
+        key: key_text::decode(item.key.as_bytes()).ok()?.into_owned(),
+        value: STANDARD.decode(item.value.unwrap_or_default()).ok()?.into(),
+        etag: item.etag,
+        content_type: item.content_type,
+        content_encoding: item.content_encoding,
+        has_ttl: item.expires_at.is_some(),
+    })
+}
+
+fn to_failure(error: &kvclient::Error) -> Failure {
+    match error.problem() {
+        Some(problem) if matches!(problem.status, 401 | 403) => Failure::Denied(problem.detail.clone()),
+        Some(problem) if problem.status == 413 => Failure::TooLarge(problem.detail.clone()),
+        _ => Failure::Unavailable(error.to_string()),
+    }
+}

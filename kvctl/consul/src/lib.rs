@@ -1,0 +1,31 @@
+//! Serves Consul's key and session API from a kvstore cluster, for `kvctl consul-proxy`. Only kvctl may use this crate.
+//!
+//! The proxy stores nothing itself, and has no token: each request brings one. In reading order:
+//!
+//! - Pure: `limits`, `failure`, `session`, `metadata` (the stored form), `rules` (what a write does), `indexes`,
+//!   `request` and `response`.
+//! - `store` is the cluster as one token sees it, and `cluster` implements it with kvclient.
+//! - `engine` has the operations, and the safeguards of locks.
+//! - `blocking` shares watches among blocking queries, `api` handles a request, and `server` its connection.
+
+#![doc(hidden)]
+
+mod api;
+mod blocking;
+mod cluster;
+mod engine;
+mod failure;
+mod indexes;
+mod limits;
+mod metadata;
+mod request;
+mod response;
+mod rules;
+mod server;
+mod session;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use metadata::{InvalidSessionPrefix, SessionPrefix};
+pub use server::{ProxySettings, TaskPanicked, serve};

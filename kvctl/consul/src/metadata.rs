@@ -1,0 +1,129 @@
+//! Stores Consul's flags and locks as parameters of a value's Content-Type.
+//!
+//! The key and the value stay the native ones, and one conditional write changes a value and its lock together.
+
+use std::fmt::Write as _;
+use std::str::FromStr;
+
+use protocol::record::Value;
+
+use crate::session::{Behavior, MAX_LOCK_DELAY_MILLIS, SessionId};
+
+pub(crate) const OCTET_STREAM: &str = "application/octet-stream";
+
+/// The prefix of the keys that store sessions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionPrefix(String);
+
+/// A prefix that cannot be stored in a Content-Type.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSessionPrefix {
+    #[error("use only letters, digits and the characters -_.:/@+~, and end with a slash, as in consul/sessions/")]
+    Form,
+    #[error("the prefix is too long; use at most {max} characters")]
+    TooLong { max: usize },
+}
+
+impl FromStr for SessionPrefix {
+    type Err = InvalidSessionPrefix;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:/@+~".contains(&byte);
+        if !text.ends_with('/') || !text.bytes().all(is_plain) {
+            return Err(InvalidSessionPrefix::Form);
+        }
+
+        let claim =
+            Claim { session: SessionId::UNKNOWN, behavior: Behavior::Release, delay_millis: MAX_LOCK_DELAY_MILLIS };
+        let longest = Metadata { flags: u64::MAX, lock_index: u64::MAX, lock: Lock::Claimed(claim) };
+        let max = Value::MAX_CONTENT_TYPE_BYTES - longest.encode(&Self(String::new())).len();
+        if text.len() > max {
+            return Err(InvalidSessionPrefix::TooLong { max });
+        }
+        Ok(Self(text.to_owned()))
+    }
+}
+
+impl SessionPrefix {
+    pub(crate) fn key_of(&self, id: SessionId) -> Vec<u8> {
+        format!("{}{id}", self.0).into_bytes()
+    }
+
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
+        key.starts_with(self.0.as_bytes())
+    }
+}
+
+/// A session's hold on a key. It repeats the settings that matter after the session's own key has expired.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Claim {
+    pub(crate) session: SessionId,
+    pub(crate) behavior: Behavior,
+    pub(crate) delay_millis: u32,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Lock {
+    #[default]
+    Free,
+    /// The session may have ended since.
+    Claimed(Claim),
+    /// The lock is malformed, or its session is outside the prefix. Following that pointer would let one writer make
+    /// another's token write any key.
+    Foreign,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Metadata {
+    pub(crate) flags: u64,
+    pub(crate) lock_index: u64,
+    pub(crate) lock: Lock,
+}
+
+impl Metadata {
+    pub(crate) fn decode(content_type: Option<&str>, sessions: &SessionPrefix) -> Self {
+        let parameter = |name: &str| {
+            let mut parameters = content_type?.split(';').skip(1);
+            let value = parameters.find_map(|text| text.trim().strip_prefix(name)?.strip_prefix('='))?;
+            Some(value.trim_matches('"'))
+        };
+        let number = |name| parameter(name).and_then(|text| text.parse().ok()).unwrap_or(0);
+        let claim = |session_key: &str| {
+            Some(Claim {
+                session: SessionId::parse(session_key.strip_prefix(&sessions.0)?)?,
+                behavior: Behavior::parse(parameter("consul-end")?)?,
+                delay_millis: parameter("consul-delay")?
+                    .parse()
+                    .ok()
+                    .filter(|millis| *millis <= MAX_LOCK_DELAY_MILLIS)?,
+            })
+        };
+
+        let lock = match parameter("consul-session") {
+            Some(session_key) => claim(session_key).map_or(Lock::Foreign, Lock::Claimed),
+            None => Lock::Free,
+        };
+        Self { flags: number("consul-flags"), lock_index: number("consul-locks"), lock }
+    }
+
+    pub(crate) fn encode(&self, sessions: &SessionPrefix) -> String {
+        debug_assert!(self.lock != Lock::Foreign, "a key with a foreign lock is never written");
+
+        let mut text = OCTET_STREAM.to_owned();
+        let mut append = |name: &str, value: &dyn std::fmt::Display| {
+            let _infallible = write!(text, "; consul-{name}=\"{value}\"");
+        };
+        if self.flags != 0 {
+            append("flags", &self.flags);
+        }
+        if self.lock_index != 0 {
+            append("locks", &self.lock_index);
+        }
+        if let Lock::Claimed(claim) = self.lock {
+            append("session", &format_args!("{}{}", sessions.0, claim.session));
+            append("end", &claim.behavior.name());
+            append("delay", &claim.delay_millis);
+        }
+        text
+    }
+}

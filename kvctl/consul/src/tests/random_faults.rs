@@ -1,0 +1,128 @@
+//! Clients contend for a lock through several proxies, under random schedules and faults.
+//!
+//! The oracle knows only what the clients were told: once another client has got the lock, a client that still takes
+//! itself for the holder must never renew its session again.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::fake::{FakeStore, Proxy, TTL, WriteFault, acquire, prefix, release, set, settings, step};
+use crate::engine::{Safeguard, Subject};
+use crate::session::{Behavior, SessionId};
+
+const SEEDS: u64 = 60;
+const STEPS: usize = 5000;
+
+#[derive(Default)]
+struct Oracle {
+    holders: BTreeSet<SessionId>,
+    displaced: BTreeSet<SessionId>,
+    acquisitions: usize,
+    violations: usize,
+}
+
+impl Oracle {
+    fn acquired(&mut self, id: SessionId) {
+        self.acquisitions += 1;
+        self.displaced.extend(std::mem::take(&mut self.holders).into_iter().filter(|other| *other != id));
+        self.holders.insert(id);
+    }
+}
+
+async fn contend(proxy: &Proxy, store: &FakeStore, oracle: &RefCell<Oracle>, mut rng: StdRng) {
+    loop {
+        let id = SessionId::from_random(rng.random());
+        let behavior = if rng.random() { Behavior::Release } else { Behavior::Delete };
+        if proxy.engine.create_session(store, id, settings(behavior, 0)).await.is_ok() {
+            use_session(proxy, store, oracle, id, &mut rng).await;
+        }
+    }
+}
+
+/// Makes random requests until the session ends.
+async fn use_session(proxy: &Proxy, store: &FakeStore, oracle: &RefCell<Oracle>, id: SessionId, rng: &mut StdRng) {
+    let engine = &proxy.engine;
+    loop {
+        match rng.random_range(0..20) {
+            0..5 => {
+                if engine.write(store, b"lock", &acquire(id)).await == Ok(true) {
+                    oracle.borrow_mut().acquired(id);
+                }
+            }
+            5..8 => {
+                oracle.borrow_mut().holders.remove(&id);
+                let _any_result = engine.write(store, b"lock", &release(id)).await;
+            }
+            8..13 => {
+                let subject = if rng.random() { Subject::Key("lock".into()) } else { prefix("lock") };
+                let snapshot = engine.read(store, &subject).await;
+                if snapshot.is_ok_and(|snapshot| snapshot.keys.iter().any(|key| key.state.session() == Some(id))) {
+                    oracle.borrow_mut().holders.insert(id);
+                }
+            }
+            13 => drop(engine.write(store, b"lock", &set("plain")).await),
+            14 if rng.random_ratio(1, 4) => return drop(engine.destroy_session(store, id).await),
+            _ => {
+                let was_displaced = oracle.borrow().displaced.contains(&id);
+                match engine.renew_session(store, id).await {
+                    Ok(Some(_)) => oracle.borrow_mut().violations += usize::from(was_displaced),
+                    Ok(None) => return,
+                    Err(_) => {}
+                }
+            }
+        }
+    }
+}
+
+fn simulate(seed: u64, skipped: Option<Safeguard>) -> Oracle {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let store = FakeStore::default();
+    let proxies = [(); 3].map(|()| Proxy::new(&store, skipped));
+    let oracle = RefCell::default();
+    let start =
+        |number: usize| contend(&proxies[number % 3], &store, &oracle, StdRng::from_rng(&mut rng)).boxed_local();
+    let mut clients: Vec<_> = (0..4).map(start).collect();
+
+    for _ in 0..STEPS {
+        let mut world = store.world();
+        world.lag = Duration::from_millis(if rng.random() { 400 } else { 0 });
+        match rng.random_range(0..200) {
+            0..4 => {
+                let faults = [WriteFault::Refused, WriteFault::ResponseLost, WriteFault::Late, WriteFault::Late];
+                world.write_faults.extend(faults.choose(&mut rng));
+            }
+            4..6 => world.deliver_late_writes(),
+            // This lands where the nodes disagree on whether the sessions have expired.
+            6 => world.now += 2 * TTL + Duration::from_millis(100),
+            _ => {}
+        }
+        drop(world);
+
+        let client = rng.random_range(0..clients.len());
+        assert!(step(clients[client].as_mut()).is_pending());
+    }
+    drop(clients);
+    oracle.into_inner()
+}
+
+#[test]
+fn no_two_live_sessions_hold_a_lock() {
+    for seed in 0..SEEDS {
+        let oracle = simulate(seed, None);
+        assert!(oracle.acquisitions > 10, "seed {seed} makes no progress");
+        assert_eq!(oracle.violations, 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn refuted_random_faults_without_a_safeguard() {
+    for skipped in [Safeguard::SettleWrites, Safeguard::MarkEnds] {
+        assert!((0..SEEDS).any(|seed| simulate(seed, Some(skipped)).violations > 0), "{skipped:?}");
+    }
+}
