@@ -31,6 +31,7 @@
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
+#   consul      Patroni, Traefik, locks under faults; a real Consul (root) 12 kvctl/consul, kvnode/client
 #   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}, kvnode/src/command
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
 #   fuzz        our parsers under cargo fuzz, a minute each              ~4   kvnode/fuzz, wire, stored and backup formats
@@ -156,6 +157,10 @@ run() {
         build_programs
         KVSTORE_DEEP=1 sh .ci/python.sh -s -k 'contention or service or replaced'
         ;;
+    consul)
+        build_programs
+        sh .ci/consul.sh
+        ;;
     portable) $bounded sh .ci/portable.sh ;;
     fuzz) KVSTORE_FUZZ_SECONDS=${KVSTORE_FUZZ_SECONDS:-$(size 600)} sh .ci/fuzz.sh ;;
     arm) $bounded sh .ci/dist/arm.sh ;;
@@ -180,7 +185,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults churn resume walks upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults churn resume walks upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks consul health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -197,6 +202,7 @@ for part; do
     health) needed="faketime mount nft ip prlimit" ;;
     hosts | walks) needed="nft debootstrap" ;;
     aws | locks) needed=faketime ;;
+    consul) needed="micromamba faketime nft flock unshare" ;;
     opentofu | differential) needed="terraform micromamba" ;;
     kubernetes) needed="micromamba nft ip nsenter setpriv openssl" ;;
     dist) needed="buildah jq micromamba" ;;

@@ -33,9 +33,13 @@ fi
 files '*.py' | xargs "$tools/bin/ruff" check --no-cache
 files '*.py' | xargs "$tools/bin/ruff" format --no-cache --check
 client=kvnode/client/python
-files '*.py' | grep -v "^$client/" | xargs "$tools/bin/mypy" --config-file .ci/mypy.ini --python-executable "$python"
+consul=kvctl/consul/tests
+files '*.py' | grep -v -e "^$client/" -e "^$consul/" |
+    xargs "$tools/bin/mypy" --config-file .ci/mypy.ini --python-executable "$python"
 # The client has dependencies of its own, and none of the exceptions in mypy.ini.
 python=$(sh .ci/python.sh --interpreter)
 [ -n "$python" ] || exit 0
 "$tools/bin/mypy" --config-file= --strict --cache-dir "$tools/cache-client" --python-executable "$python" \
     "$client/src" "$client/tests"
+# The tests of the Consul proxy use the client's test cluster.
+MYPYPATH=$client/src:$client/tests "$tools/bin/mypy" --config-file .ci/mypy.ini --python-executable "$python" "$consul"

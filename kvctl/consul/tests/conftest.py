@@ -13,6 +13,8 @@ TOKENS = {
     "writer": "--role write",
     "reader": "--role read",
     "patroni": "--role write --prefix service/",
+    "traefik": "--role read --prefix traefik",
+    "templates": "--role read --prefix app/",
 }
 
 

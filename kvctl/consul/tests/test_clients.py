@@ -124,11 +124,11 @@ def check_follows_changes(programs: Programs, writer: Agent, key: str, shown: Ca
 
 
 def test_traefik_follows_changes_with_a_read_only_token(programs: Programs) -> None:
-    proxy = programs.proxy()
+    proxy = programs.proxy("--sessions", "traefik/sessions/")
     port = free_port()
     programs.kvctl("kv", "put", "traefik/http/services/shop/loadbalancer/servers/0/url", "http://127.0.0.1:1")
     flags = f"--entrypoints.traefik.address=127.0.0.1:{port} --api.insecure --global.checknewversion=false"
-    provider = f"--providers.consul.endpoints=127.0.0.1:{proxy.port} --providers.consul.token={programs.token('reader')}"
+    provider = f"--providers.consul.endpoints=127.0.0.1:{proxy.port} --providers.consul.token={programs.token('traefik')}"
     programs.start("traefik", "traefik", *flags.split(), *provider.split())
     eventually(lambda: try_get(port, "/api/http/services/shop@consul"))
 
@@ -142,7 +142,7 @@ def test_traefik_follows_changes_with_a_read_only_token(programs: Programs) -> N
 
 
 def test_consul_template_follows_changes_with_a_read_only_token(programs: Programs) -> None:
-    proxy = programs.proxy()
+    proxy = programs.proxy("--sessions", "app/sessions/")
     port = free_port()
     programs.start("vault", "vault", "server", "-dev", f"-dev-listen-address=127.0.0.1:{port}", "-dev-root-token-id=t")
     eventually(lambda: try_get(port, "/v1/sys/health"))
@@ -157,7 +157,7 @@ def test_consul_template_follows_changes_with_a_read_only_token(programs: Progra
         "template": [{"contents": template, "destination": str(output)}],
     }
     (programs.directory / "agent.json").write_text(json.dumps(settings))
-    reader = Agent(proxy.port, programs.token("reader"))
+    reader = Agent(proxy.port, programs.token("templates"))
     programs.start("agent", "vault", "agent", "-config=agent.json", env=reader.environment)
     eventually(output.exists)
 

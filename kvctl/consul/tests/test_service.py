@@ -23,7 +23,7 @@ def watchers(programs: Programs) -> int:
     pages = [native(programs, "GET", "/metrics", node=node).read().decode() for node in range(3)]
     lines = [line for page in pages for line in page.splitlines() if line.startswith("kvnode_watchers ")]
     assert len(lines) == 3
-    return sum(int(line.split()[1]) for line in lines)
+    return round(sum(float(line.split()[1]) for line in lines))
 
 
 def native(

@@ -55,7 +55,7 @@ def measure(store: Store, **load: object) -> dict[str, float]:
     return found
 
 
-def start(store: Kvstore | Etcd | Redis) -> float:
+def start(store: Any) -> float:
     """Seconds until the first write is acknowledged."""
     began = time.monotonic()
     store.start()

@@ -21,6 +21,7 @@ ZONES = "<!-- `make bench-peers` writes the traffic between zones from here -->"
 DISTANCE = "<!-- `make bench-peers` writes the round trips from here -->"
 STALLS = "<!-- `make bench-peers` writes the stalls from here -->"
 BATCH_STALLS = "<!-- `make bench-peers` writes the stalls of batches from here -->"
+CONSUL = "<!-- `make bench-peers` writes the comparison with Consul from here -->"
 CHART_LOADS = ["put", "get", "5 % puts, Zipf", "50 % puts, Zipf"]
 MAIN_LOADS = [*CHART_LOADS, "put, 1 connection", "get, 1 connection", "put, 16 KiB", "get, 16 KiB"]
 
@@ -175,6 +176,16 @@ def write_batch_stalls(docs: Path, faults: dict[str, dict[str, float]]) -> None:
     replace(docs, [BATCH_STALLS, table(head, rows)])
 
 
+def write_consul(docs: Path, parts: dict[str, Any]) -> None:
+    rows = [
+        [name, number(it["proxy"]), number(it["Consul"]), number(it["proxy"] / it["Consul"], 2)]
+        for name, it in parts["consul"]["loads"].items()
+    ]
+    shared, separate = (number(size, 2) for size in parts["consul"]["memory"].values())
+    memory = f"With 1 000 blocked queries, the proxy needs {shared} MiB if they share a key, and {separate} MiB if each has its own."
+    replace(docs, [CONSUL, table(["", "proxy", "Consul", "proxy ÷ Consul"], rows), memory])
+
+
 def replace(docs: Path, blocks: list[str]) -> None:
     """Replaces the text from the mark that is the first block up to the next END, on the page that has the mark."""
     (page,) = (docs / name for name in PAGES if blocks[0] in (docs / name).read_text())
@@ -190,5 +201,6 @@ WRITERS = {
     "zones": write_zones,
     "distance": write_distance,
     "stalls": write_stalls,
+    "consul": write_consul,
     **dict.fromkeys(["small", "sizes", "background", "many"], write),
 }

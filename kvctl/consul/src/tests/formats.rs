@@ -31,14 +31,14 @@ fn a_session_prefix_must_fit_into_a_content_type() {
     for text in ["", "a", "a\"/", "a;b/", "a b/", "é/"] {
         assert_eq!(text.parse::<SessionPrefix>(), Err(InvalidSessionPrefix::Form), "{text}");
     }
-    assert!("/".repeat(59).parse::<SessionPrefix>().is_ok());
-    assert_eq!("/".repeat(60).parse::<SessionPrefix>(), Err(InvalidSessionPrefix::TooLong { max: 59 }));
+    assert!("/".repeat(58).parse::<SessionPrefix>().is_ok());
+    assert_eq!("/".repeat(59).parse::<SessionPrefix>(), Err(InvalidSessionPrefix::TooLong { max: 58 }));
 }
 
 proptest! {
     #[test]
     fn metadata_round_trips_and_fits(
-        sessions in "[a-z0-9_.:/@+~-]{0,58}/",
+        sessions in "[a-z0-9_.:/@+~-]{0,57}/",
         flags: u64,
         lock_index: u64,
         id: Option<[u8; 16]>,

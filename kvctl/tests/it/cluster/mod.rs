@@ -7,6 +7,7 @@ mod audit;
 mod background;
 mod closed_pipes;
 mod conditions;
+mod consul_proxy;
 mod containers;
 mod credentials;
 mod dashboard;

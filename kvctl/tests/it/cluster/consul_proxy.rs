@@ -1,0 +1,124 @@
+//! `kvctl consul-proxy` on real nodes. The deep part `consul` runs real clients, and compares with a real Consul.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+
+use super::background::BackgroundKvctl;
+use super::local::{LocalTestCluster, eventually};
+
+/// Shorter than the interval at which the proxy reads without an event of its watch.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+struct ConsulClient {
+    address: String,
+    token: String,
+}
+
+#[derive(Debug)]
+struct Reply {
+    status: u16,
+    head: String,
+    body: String,
+}
+
+impl ConsulClient {
+    fn begin(&self, line: &str, body: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(&self.address).expect("it listens");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
+        let headers = format!("x-consul-token: {}\r\ncontent-length: {}\r\nconnection: close", self.token, body.len());
+        stream.write_all(format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes()).expect("sent");
+        stream
+    }
+
+    fn send(&self, line: &str, body: &str) -> Reply {
+        finish(self.begin(line, body))
+    }
+
+    /// Begins a query that blocks at the key's present index.
+    fn block_on(&self, key: &str) -> TcpStream {
+        let head = self.send(&format!("GET /v1/kv/{key}"), "").head;
+        let index = head.lines().find_map(|line| line.strip_prefix("X-Consul-Index: ")).expect("an index");
+        let query = self.begin(&format!("GET /v1/kv/{key}?raw&index={index}"), "");
+        // The proxy accepts connections in order, so it has the query once this is answered.
+        self.send(&format!("GET /v1/kv/{key}"), "");
+        query
+    }
+
+    fn create_session(&self) -> String {
+        let created = self.send("PUT /v1/session/create", r#"{"TTL": "60s", "LockDelay": "1ms"}"#);
+        serde_json::from_str::<Value>(&created.body).expect("JSON")["ID"].as_str().expect("an id").to_owned()
+    }
+}
+
+fn finish(mut stream: TcpStream) -> Reply {
+    let mut text = String::new();
+    stream.read_to_string(&mut text).expect("a response");
+    let (head, body) = text.split_once("\r\n\r\n").expect("a head");
+    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
+    Reply { status, head: head.to_owned(), body: body.to_owned() }
+}
+
+fn check_locks(writer: &ConsulClient) {
+    let first = writer.create_session();
+    let second = writer.create_session();
+    let acquire = |id: &str| writer.send(&format!("PUT /v1/kv/app/lock?acquire={id}"), "").body;
+    assert_eq!([acquire(&first), acquire(&second)], ["true", "false"]);
+
+    assert_eq!(writer.send(&format!("PUT /v1/session/destroy/{first}"), "").body, "true");
+    assert_eq!([acquire(&second), acquire(&first)], ["true".to_owned(), format!("invalid session \"{first}\"")]);
+    assert_eq!(writer.send(&format!("PUT /v1/session/renew/{second}"), "").status, 200);
+    assert_eq!(writer.send("GET /v1/kv/app/?keys", "").body, r#"["app/level","app/lock"]"#);
+}
+
+#[test]
+fn consul_proxy_serves_native_keys_with_the_token_of_each_request() {
+    let local = LocalTestCluster::started();
+    let tokens = ["writer --role write", "reader --role read"]
+        .map(|token| local.succeeds(&format!("-q token create {token} --prefix app/")).trim().to_owned());
+    local.succeeds("cluster down");
+
+    let mut command = local.command("consul-proxy --port 0 --sessions app/sessions/");
+    let mut proxy = BackgroundKvctl::spawn(&mut command, local.path("proxy.log"), TIMEOUT);
+    eventually("the proxy listens", || proxy.output().contains("CONSUL_HTTP_TOKEN"));
+    let output = proxy.output();
+    let address = output.lines().next().and_then(|line| line.strip_prefix("export CONSUL_HTTP_ADDR=")).expect("first");
+    let client = |token: &str| ConsulClient { address: address.to_owned(), token: token.to_owned() };
+    let [writer, reader] = tokens.each_ref().map(|token| client(token));
+
+    assert_eq!(writer.send("GET /v1/kv/app/level", "").status, 500);
+    local.succeeds("cluster up");
+    assert_eq!(writer.send("PUT /v1/kv/app/level?flags=7", "info").body, "true");
+    assert_eq!(local.succeeds("kv get app/level").trim(), "info");
+    let query = reader.block_on("app/level");
+    local.succeeds("kv put app/level debug");
+    assert_eq!(finish(query).body, "debug");
+    check_locks(&writer);
+
+    for (client, line) in [
+        (&client(""), "GET /v1/kv/app/level"),
+        (&client("wrong"), "GET /v1/kv/app/level"),
+        (&writer, "PUT /v1/kv/other"),
+        (&writer, "GET /v1/kv/?recurse"),
+        (&reader, "PUT /v1/kv/app/level"),
+        (&reader, "DELETE /v1/kv/app/absent"),
+        (&reader, "PUT /v1/session/create"),
+    ] {
+        assert_eq!(client.send(line, r#"{"TTL": "60s"}"#).status, 403, "{line}");
+    }
+    for name in ["db", "web"] {
+        assert_eq!(writer.send(&format!("GET /v1/catalog/service/{name}"), "").status, 501);
+    }
+
+    let query = reader.block_on("app/level");
+    kill(Pid::from_raw(proxy.child.id().cast_signed()), Signal::SIGTERM).expect("our child");
+    assert_eq!(finish(query).body, "debug");
+    assert_eq!(proxy.wait().code(), Some(0));
+    let log = proxy.output();
+    assert_eq!(log.matches("GET /v1/catalog/service").count(), 1, "{log}");
+    assert!(!log.contains("app/") && !tokens.iter().any(|token| log.contains(token)), "{log}");
+}
