@@ -1,6 +1,6 @@
 //! The cluster as a [`Store`], and the client of each token.
 //!
-//! No client exists without a request's token, so the proxy has no authority of its own.
+//! No client exists without a request's token, so the proxy can do nothing that the caller cannot.
 
 use std::path::PathBuf;
 

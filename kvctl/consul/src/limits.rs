@@ -15,7 +15,7 @@ pub(crate) const MAX_WAIT: Duration = Duration::from_secs(600);
 
 /// Each blocked query takes a connection.
 pub(crate) const MAX_CONNECTIONS: usize = 4096;
-/// Further connections that are served only to be told so.
+/// Further connections that get a refusal instead of being closed.
 pub(crate) const MAX_REFUSED_CONNECTIONS: usize = 64;
 /// The time to read a response and send the next request's head. Go's client closes idle connections after 90 s.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(120);

@@ -13,7 +13,7 @@ use crate::session::{Behavior, SessionId};
 /// An `acquire` waits out a shorter lock delay. Consul's would have ended already, because it starts earlier.
 const MAX_DELAY_TO_WAIT: Duration = Duration::from_secs(1);
 
-/// Who holds a key, given the state of its session.
+/// The holder of a key, given the state of its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Holder {
     Nobody,
@@ -73,7 +73,7 @@ impl Write {
     }
 }
 
-/// What was read for a write.
+/// The results of the reads before a write.
 pub(crate) struct Situation<'a> {
     pub(crate) stored: Option<&'a KeyState>,
     /// The key's index, if the write has `cas`.

@@ -34,7 +34,7 @@ impl std::fmt::Display for SessionId {
     }
 }
 
-/// What becomes of a session's keys when it ends.
+/// The effect of a session's end on its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Behavior {

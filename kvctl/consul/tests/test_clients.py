@@ -128,7 +128,8 @@ def test_traefik_follows_changes_with_a_read_only_token(programs: Programs) -> N
     port = free_port()
     programs.kvctl("kv", "put", "traefik/http/services/shop/loadbalancer/servers/0/url", "http://127.0.0.1:1")
     flags = f"--entrypoints.traefik.address=127.0.0.1:{port} --api.insecure --global.checknewversion=false"
-    provider = f"--providers.consul.endpoints=127.0.0.1:{proxy.port} --providers.consul.token={programs.token('traefik')}"
+    token = programs.token("traefik")
+    provider = f"--providers.consul.endpoints=127.0.0.1:{proxy.port} --providers.consul.token={token}"
     programs.start("traefik", "traefik", *flags.split(), *provider.split())
     eventually(lambda: try_get(port, "/api/http/services/shop@consul"))
 
@@ -171,7 +172,8 @@ def test_consul_template_follows_changes_with_a_read_only_token(programs: Progra
 def test_an_export_of_consul_moves_with_its_flags(programs: Programs, consul: Agent) -> None:
     def run(agent: Agent, *arguments: str, given: bytes = b"") -> bytes:
         environment = os.environ | agent.environment
-        return subprocess.run(["consul", *arguments], env=environment, input=given, check=True, capture_output=True).stdout
+        command = ["consul", *arguments]
+        return subprocess.run(command, env=environment, input=given, check=True, capture_output=True).stdout
 
     for path, value in {"moved/": b"", "moved/a%20b?flags=42": b"text", "moved/c/d": bytes(range(256))}.items():
         assert consul.send("PUT", f"kv/{path}", value).json()

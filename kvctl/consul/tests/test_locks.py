@@ -160,7 +160,7 @@ def test_holders_never_overlap_under_faults(programs: Programs) -> None:
         while not stop.is_set():
             action(rng)
 
-    actions: list[Callable[[random.Random], None]] = 4 * [partial(history.use_one_session, proxies, stop=stop)]
+    actions = 4 * [partial(history.use_one_session, proxies, stop=stop)]
     actions += 3 * [partial(run_job, "mutex", 1)] + 5 * [partial(run_job, "semaphore", 2)]
     with ThreadPoolExecutor(len(actions)) as pool:
         clients = [pool.submit(repeat, action, SEED + number) for number, action in enumerate(actions)]

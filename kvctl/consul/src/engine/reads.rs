@@ -18,7 +18,7 @@ use crate::rules::{Holder, KeyState};
 use crate::session::SessionId;
 use crate::store::{Entry, Store};
 
-/// What a query reads.
+/// The key or the prefix that a query reads.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Subject {
     Key(Vec<u8>),

@@ -1,6 +1,6 @@
 //! Creates, renews and ends sessions, each of which is one key with a TTL.
 //!
-//! Expiry is not final, because a node with a slower clock can still renew the key. So whoever finds it expired first
+//! Expiry is not final, because a node with a slower clock can still renew the key. So a request that finds it expired
 //! creates a marker in its place. That conditional write and the renewal cannot both succeed.
 
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ pub(super) enum SessionState {
     Unmarked(Failure),
 }
 
-/// What a session's key holds.
+/// The content of a session's key.
 enum Stored {
     Live { settings: SessionSettings, etag: String },
     Marker,

@@ -22,7 +22,7 @@ pub(super) const SESSIONS: &str = "app/sessions/";
 pub(super) const TTL: Duration = Duration::from_secs(10);
 const PAGE_KEYS: usize = 3;
 
-/// What happens to a write.
+/// The ways in which a write fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteFault {
     Refused,

@@ -1,6 +1,6 @@
 //! Clients contend for a lock through several proxies, under random schedules and faults.
 //!
-//! The oracle knows only what the clients were told: once another client has got the lock, a client that still takes
+//! The oracle knows only the responses to the clients: once another client has got the lock, a client that still takes
 //! itself for the holder must never renew its session again.
 
 use std::cell::RefCell;

@@ -96,7 +96,7 @@ fn an_acquire_by_the_holder_fences_a_release_through_another_proxy() {
     assert_eq!(proxy.session_on("lock"), Some(holder));
 }
 
-/// Whether a slow node renews a session after a client has been told of its end: by a lock, a read or a renewal.
+/// Whether a slow node renews a session after a client has seen its end: by a lock, a read or a renewal.
 fn ended_sessions_that_come_back(skipped: Option<Safeguard>) -> [bool; 3] {
     let observations: [fn(&Proxy, _) -> bool; 3] = [
         |proxy, _| proxy.write("lock", &acquire(proxy.session(Release, 0))).unwrap(),
