@@ -10,6 +10,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
+import pytest
 from nodes import eventually
 from programs import SEED, Agent, Programs, Proxy
 
@@ -91,6 +92,10 @@ class LockHistory:
             self.holders[session] = time.monotonic()
             self.counts["acquired"] += 1
 
+    def use_sessions(self, agents: list[Proxy], rng: random.Random, stop: threading.Event) -> None:
+        while not stop.is_set():
+            self.use_one_session(agents, rng, stop)
+
     def use_one_session(self, agents: list[Proxy], rng: random.Random, stop: threading.Event) -> None:
         agent = rng.choice(agents)
         created = agent.send("PUT", "session/create", b'{"TTL": "1s", "LockDelay": "0s"}')
@@ -127,6 +132,30 @@ class LockHistory:
         sent = time.monotonic()
         if agent.send("PUT", f"kv/locks/short?acquire={session}").body == b"true":
             self.record_acquired(session, sent)
+
+
+def test_the_history_notices_two_live_holders(programs: Programs) -> None:
+    proxy = programs.proxy()
+    history = LockHistory()
+    stop = threading.Event()
+    other = proxy.session(TTL="600s")
+    with ThreadPoolExecutor() as pool:
+        client = pool.submit(history.use_sessions, [proxy], random.Random(SEED), stop)
+
+        def steal_the_lock() -> bool:
+            proxy.send("DELETE", "kv/locks/short")
+            sent = time.monotonic()
+            if proxy.send("PUT", f"kv/locks/short?acquire={other}").json():
+                history.record_acquired(other, sent)
+            proxy.send("DELETE", "kv/locks/short")
+            return client.done()
+
+        try:
+            eventually(steal_the_lock)
+        finally:
+            stop.set()
+    with pytest.raises(AssertionError, match="two live sessions"):
+        client.result()
 
 
 def inject_faults(programs: Programs, proxies: list[Proxy], rng: random.Random) -> None:

@@ -18,7 +18,7 @@ from pathlib import Path
 from loads import ROUNDS, fill, measure, running, start
 from stores import HOST, ROOT, WORK, Kvstore, Packaged, Store, free_ports, output
 
-DATA = {"size": 256, "keys": 1000}
+DATA = {"size": 256, "keys": 1000, "seconds": 3}
 LOADS: dict[str, dict[str, object]] = {
     "consistent gets per second, 1 connection": {"mix": "get", "connections": 1},
     "consistent gets per second, 64 connections": {"mix": "get"},
