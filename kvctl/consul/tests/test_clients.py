@@ -151,7 +151,7 @@ def test_consul_template_follows_changes_with_a_read_only_token(programs: Progra
     # The agent renders templates only after it has logged in to a Vault.
     output = programs.directory / "rendered"
     (programs.directory / "login").write_text("t")
-    template = '{{ keyOrDefault "app/level" "" }}|{{ range ls "app" }}{{ .Value }}{{ end }}'
+    template = '{{ keyOrDefault "app/level" "" }}|{{ range ls "app/" }}{{ .Value }}{{ end }}'
     settings = {
         "vault": {"address": f"http://127.0.0.1:{port}"},
         "auto_auth": {"method": [{"type": "token_file", "config": {"token_file_path": "login"}}]},
