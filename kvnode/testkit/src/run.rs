@@ -1,4 +1,6 @@
 //! The result of a program that a test has run.
+//!
+//! All four test programs of kvctl use it.
 
 use std::fmt;
 use std::process::{ExitStatus, Output};

@@ -1,4 +1,6 @@
 //! Waits for a condition by polling, in tests without an event loop.
+//!
+//! A timeout only ends a test that has failed, so it measures no speed.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,6 @@
 //! The first commands that `cluster up` offers for a cluster whose nodes this machine reaches directly.
+//!
+//! Local clusters and hosts share them. In AWS, clients use the load balancer.
 
 use crate::advice::quote_path;
 use crate::context::ClusterContext;

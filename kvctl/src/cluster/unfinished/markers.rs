@@ -1,4 +1,6 @@
 //! Reads the markers of unfinished work, and decodes the kind of a roll.
+//!
+//! `aws::account::markers` adds those that only a cluster in AWS has.
 
 use super::repair_record::RepairRecord;
 use crate::error::CommandError;

@@ -7,9 +7,10 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+use testkit::wait::eventually;
 
 use super::background::BackgroundKvctl;
-use super::local::{LocalTestCluster, eventually};
+use super::local::LocalTestCluster;
 
 /// Shorter than the interval at which the proxy reads without an event of its watch.
 const TIMEOUT: Duration = Duration::from_secs(20);

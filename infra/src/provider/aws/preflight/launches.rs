@@ -12,11 +12,10 @@ use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::ec2::dry_run::{DryRunResult, probe};
 use crate::provider::aws::ec2::instance_launch::{create_request, terraform_tag_specifications};
 use crate::provider::aws::operation::ResourceContext;
-use crate::resource::{MANAGED_BY, Spec};
-use crate::terraform::TERRAFORM;
+use crate::resource::Spec;
 
 /// Sends one dry run for each subnet, and reports the first denial. The instances' dependencies must exist.
-pub async fn preflight_launches(clients: &AwsClients, plan: &Plan) -> PreflightReport {
+pub async fn preflight_launches(clients: &AwsClients, plan: &Plan, is_terraform: bool) -> PreflightReport {
     let ids: ResourceIds = plan.ids.iter().cloned().collect();
     let mut checked_subnets = BTreeSet::new();
     for step in &plan.steps {
@@ -26,7 +25,6 @@ pub async fn preflight_launches(clients: &AwsClients, plan: &Plan) -> PreflightR
             continue;
         }
 
-        let is_terraform = resource.tags.get(MANAGED_BY).is_some_and(|manager| manager == TERRAFORM);
         let request = async {
             let request = create_request(ResourceContext { clients, resource, ids: &ids }, spec).await?;
             let tags = is_terraform.then(|| terraform_tag_specifications(resource, spec));

@@ -62,8 +62,9 @@ pub(crate) async fn find_launch_problems(
 ) -> Vec<String> {
     let network = &target.network;
     let clients = connected.cloud.clients();
-    let mut report = Box::pin(preflight_launches(clients, plan)).await;
-    if is_refresh && connected.engine == AwsEngine::Sdk && report.problems.is_empty() {
+    let is_terraform = connected.engine == AwsEngine::Terraform;
+    let mut report = Box::pin(preflight_launches(clients, plan, is_terraform)).await;
+    if is_refresh && !is_terraform && report.problems.is_empty() {
         report.add(Box::pin(run_preflight(clients, plan, network.draft().account.as_deref())).await);
     } else {
         report.add(Box::pin(preflight_resources(clients, plan)).await);
