@@ -89,7 +89,7 @@ impl NodeRepairs {
         let own = observed.of(Kind::Instance).filter(is_desired);
         let instances: BTreeSet<String> = own.map(|instance| instance.id.clone()).collect();
 
-        // An attachment ends with its instance, and may be all that tells a node's volume from a copy.
+        // An attachment ends with its instance, and may be all that distinguishes a node's volume from a copy.
         let is_instance = |reference: &Reference| matches!(reference, Reference::Id(id) if instances.contains(id));
         let mut after_loss = observed.clone();
         after_loss.found.retain(|found| match &found.spec {

@@ -1,6 +1,6 @@
 //! Decides whether a command may proceed while earlier work is unfinished.
 //!
-//! [`admit`] is pure, and its tests have the answer for every combination of markers. Programs rely on those answers, so
+//! [`admit`] is pure, and its tests have the result for every combination of markers. Programs rely on those results, so
 //! none may become a refusal. `down` is no operation here, because it is never refused.
 
 use super::markers::{RollKind, SavedRoll, Unfinished};
@@ -31,7 +31,7 @@ pub(crate) enum Operation {
 
 #[derive(Debug)]
 pub(crate) enum Admission<'a> {
-    /// The operation begins anew, and leaves any unfinished roll alone.
+    /// The operation starts from the beginning, and leaves any unfinished roll alone.
     Proceed,
     /// The operation takes this roll over.
     Resume(

@@ -1,4 +1,4 @@
-//! The answer to every operation for every combination of markers, as release 0.7.0 gives it.
+//! The result of every operation for every combination of markers, as release 0.7.0 gives it.
 
 use super::*;
 use crate::cluster::unfinished::repair_record::RepairRecord;

@@ -1,7 +1,7 @@
 //! What earlier commands have left unfinished in a cluster, as one value.
 //!
 //! A command marks its work in the cluster's directory before it begins, so a marker also shows work that is still
-//! running. Only the lock would tell the two apart, and taking that could make another command fail. `admission` decides
+//! running. Only the lock would distinguish the two, and taking that could make another command fail. `admission` decides
 //! from the value whether a command may proceed, and `notices` words it for `status`, `doctor` and dry runs.
 
 mod admission;

@@ -77,7 +77,7 @@ impl Unfinished {
         }
         if let Some(file) = &self.unreadable_record {
             let summary = format!("{file} cannot be read; it names the nodes' binary and volumes");
-            add("record", &summary, "restore the file, or write it anew: kvctl cluster up");
+            add("record", &summary, "restore the file, or write it again: kvctl cluster up");
         }
 
         if self.repairs.is_down {

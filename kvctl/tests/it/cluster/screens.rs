@@ -106,7 +106,7 @@ fn messages_name_the_real_cause() {
         |settings| std::fs::write(local.path("c.yaml"), format!("{spec}node_settings: {settings}\n")).expect("written");
 
     let seconds = |status: &serde_json::Value, index: usize| status["nodes"][index]["seconds"].as_u64();
-    eventually("a1 has run for a while", || seconds(&local.json(0, "cluster status"), 0) >= Some(4));
+    eventually("a1 has run for 4 s", || seconds(&local.json(0, "cluster status"), 0) >= Some(4));
     local.kill([&local.pids()["a1"]]);
     let status = local.json(10, "cluster status");
     assert!(seconds(&status, 0).map(|dead| dead + 2) < seconds(&status, 1), "{status}");

@@ -45,7 +45,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(400);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(50);
 
-/// What a walk needs of a provider.
+/// The part of a walk that depends on the provider.
 pub(crate) trait WalkedCluster {
     /// The provider's further commands.
     const COMMANDS: &[&str];
