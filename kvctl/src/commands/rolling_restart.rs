@@ -11,7 +11,6 @@ use crate::cluster::dispatch::{self, ClusterArguments, Target};
 pub use crate::compat::commands::run_rolling_restart as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::node_settings;
 use crate::rolling::change::{HostPatch, RollChange};
 use crate::rolling::order::MaxUnavailable;
 use crate::runner::rolling::{RollOptions, RollPurpose};
@@ -167,12 +166,6 @@ pub(crate) async fn run_on(
         patch: args.patch.patch(),
         obstacle: None,
     };
-
-    // The roll itself reports a file that cannot be read.
-    let settings = options.change.config.as_deref().and_then(|path| node_settings::read(path).ok());
-    for warning in node_settings::warnings(&settings.unwrap_or_default()) {
-        session.ui.warn(format!("warning: {warning}"));
-    }
     dispatch::rolling_restart(session, target, &options).await
 }
 

@@ -17,6 +17,7 @@ use crate::context::ClusterContext;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::process::ProcessRecord;
+use crate::provider::node_settings;
 use crate::runner::drill::{DrillOptions, DrillOutcome};
 use crate::runner::rolling::{RollOptions, RollPurpose};
 use crate::session::Session;
@@ -82,6 +83,13 @@ pub(crate) async fn rolling_restart(
     if target.source == TargetSource::Name && target.request.file.is_none() {
         refuse_node_as_cluster(session, target, "to restart only that node: kvctl rolling-restart")?;
     }
+
+    // The roll itself reports a file that cannot be read.
+    let settings = options.change.config.as_deref().and_then(|path| node_settings::read(path).ok());
+    for warning in node_settings::warnings(&settings.unwrap_or_default()) {
+        session.ui.warn(format!("warning: {warning}"));
+    }
+
     require_admin_token(session, target)?;
     let provider = target.provider()?;
     if options.patch.is_some() && provider != Provider::Hosts {
