@@ -294,7 +294,8 @@ fn abandoned_patch_takes_no_second_node(cluster: &mut HostsCluster) {
     run(cluster, "node stop a1", 0);
     cluster.host("b1").run(&format!("rm /var/tmp/hold; {AWAIT_PATCH}"));
     run(cluster, "kv put key value", 0);
-    run(cluster, "node start a1", 0);
+    // b1 was down when the roll released its lease. Until that expires, it may be another operator's, with a1's vote.
+    run(cluster, "node start a1 --lock-timeout 2m", 0);
 
     // The printed command ends a patch that hangs, and the node comes back by itself.
     cluster.host("c1").run("touch /var/tmp/hold");

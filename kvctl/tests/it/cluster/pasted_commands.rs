@@ -22,7 +22,7 @@ fn the_curl_command_of_up_is_one_line_on_a_narrow_terminal() {
     let written = up.written();
     up.exits(0);
 
-    let (_, curl) = written.lines().find_map(|line| line.split_once("use it")).expect("a command");
+    let curl = written.lines().find(|line| line.contains("curl ")).expect("a command");
     let pasted = Command::new("sh").args(["-c", curl]).env("no_proxy", "*").output().expect("a shell");
     assert!(pasted.status.success(), "{curl}: {pasted:?}");
     assert_eq!(local.succeeds("kv get hello"), "world");
