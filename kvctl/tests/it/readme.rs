@@ -67,9 +67,10 @@ fn run_first_screen(release_dir: &Path, cargo: &str) {
     let clone = home.path().join("kvstore");
     std::fs::create_dir_all(clone.join("target")).expect("a directory");
     symlink(release_dir, clone.join("target/release")).expect("a link");
-    for name in ["Makefile", "docs"] {
-        symlink(repository_root().join(name), clone.join(name)).expect("a link");
-    }
+    // Behind a link, `verify` would find the example's source outside the clone, and show its full path.
+    let sources = ["Makefile", "docs"].map(|name| repository_root().join(name));
+    assert!(Command::new("cp").arg("-R").args(sources).arg(&clone).status().expect("cp runs").success());
+
     let steps = first_screen_steps();
     shell.args(["-c", &transcript::script(&steps, home.path(), command_for_test)]).current_dir(&clone);
     shell.env_clear().env("HOME", home.path()).env("CARGO", cargo).env("PATH", std::env::var_os("PATH").expect("PATH"));
