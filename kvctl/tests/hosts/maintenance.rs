@@ -306,7 +306,9 @@ fn abandoned_patch_takes_no_second_node(cluster: &mut HostsCluster) {
 }
 
 fn stopped_node_starts_with_the_declared_settings(cluster: &mut HostsCluster) {
-    run_firmware(cluster, |cluster| HostsOperator::new(cluster).run("node stop b1").exit == 0);
+    // c1 was down when the last roll released its lease, and keeps it for a minute.
+    clock::pause_thread(Duration::from_secs(60));
+    run(cluster, "node stop b1", 0);
     assert!(run(cluster, "cluster status", 10).contains("start b1: kvctl node start b1"));
     write_spec(cluster, "{max-value-size: 64KiB}");
 
