@@ -316,7 +316,11 @@ fn stopped_node_starts_with_the_declared_settings(cluster: &mut HostsCluster) {
     assert_large_values_are_accepted(cluster, [true; 3]);
     assert_eq!(reported.matches("2KiB -> 64KiB").count(), 2, "the running nodes keep their files until their roll");
     assert!(reported.contains("b1 (canary)") && reported.contains("a1 (canary)"));
-    assert_eq!(reported.lines().filter(|line| line.contains("drained")).count(), 2, "b1 starts only once");
+    assert_eq!(
+        reported.lines().filter(|line| line.contains('✔') && line.contains("drained")).count(),
+        2,
+        "b1 starts only once"
+    );
 }
 
 fn partial_upgrade_causes_no_restarts(cluster: &mut HostsCluster) {
