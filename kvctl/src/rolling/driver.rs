@@ -141,10 +141,22 @@ pub enum LeaseRefused {
         /// The errors of the nodes that did not grant the lease.
         why: String,
     },
+    /// Some nodes granted the lease, and others name a holder who has no majority either. A node that was down when a
+    /// command ended keeps that command's lease in this way.
+    #[doc(hidden)]
+    #[error("{holder} holds this cluster's maintenance lease until {until}")]
+    HeldByMinority { holder: String, until: String },
     /// This machine's lock of the cluster cannot be used.
     #[doc(hidden)]
     #[error("{why}")]
     Lock { why: String },
+}
+
+impl LeaseRefused {
+    /// Whether a node has named another operator.
+    pub(crate) const fn has_other_holder(&self) -> bool {
+        matches!(self, Self::Held { .. } | Self::HeldByMinority { .. })
+    }
 }
 
 /// The provider-specific part of a roll.

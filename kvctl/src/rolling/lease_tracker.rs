@@ -88,7 +88,7 @@ impl LeaseTracker {
             Err(refusal) => {
                 let first_refused_at = self.refused.take().map_or(requested_at, |(since, _)| since);
                 // Only another holder voids our grant. If too few nodes responded, it is valid until it expires.
-                if matches!(refusal, LeaseRefused::Held { .. }) {
+                if refusal.has_other_holder() {
                     self.granted_at = None;
                     self.fresh = false;
                 }
@@ -97,12 +97,15 @@ impl LeaseTracker {
         }
     }
 
-    /// Returns the refusal message if another operator may be at work.
-    pub(super) fn taken_over(&self) -> Option<String> {
-        self.refused
-            .as_ref()
-            .filter(|(_, refusal)| !matches!(refusal, LeaseRefused::TooFew { .. }))
-            .map(|(_, refusal)| refusal.to_string())
+    /// Returns the refusal message if another operator may be at work. A holder without a majority stops only a run
+    /// that `is_disruptive`, because that lease is usually a leftover, and a start may be what restores the quorum.
+    pub(super) fn taken_over(&self, is_disruptive: bool) -> Option<String> {
+        let (_, refusal) = self.refused.as_ref()?;
+        match refusal {
+            LeaseRefused::TooFew { .. } => None,
+            LeaseRefused::HeldByMinority { .. } if !is_disruptive => None,
+            _ => Some(refusal.to_string()),
+        }
     }
 
     /// Returns the reason if the lease has been refused for `timeout`, counted from `needed_since` at the earliest.

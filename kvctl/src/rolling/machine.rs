@@ -221,7 +221,7 @@ impl RollMachine {
             return RollDecision::End(self.outcome.clone());
         }
         self.tally.silent = observation.silent();
-        if let Some(why) = self.lease.taken_over() {
+        if let Some(why) = self.lease.taken_over(self.goal.is_disruptive()) {
             // Do not even undrain: the new lease holder may rely on the drain.
             self.tally.is_contended = true;
             return self.finish_run(RollOutcome::NoLease { why });

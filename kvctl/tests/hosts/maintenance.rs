@@ -294,8 +294,7 @@ fn abandoned_patch_takes_no_second_node(cluster: &mut HostsCluster) {
     run(cluster, "node stop a1", 0);
     cluster.host("b1").run(&format!("rm /var/tmp/hold; {AWAIT_PATCH}"));
     run(cluster, "kv put key value", 0);
-    // b1 was down when the roll released its lease. Until that expires, it may be another operator's, with a1's vote.
-    run(cluster, "node start a1 --lock-timeout 2m", 0);
+    run(cluster, "node start a1", 0);
 
     // The printed command ends a patch that hangs, and the node comes back by itself.
     cluster.host("c1").run("touch /var/tmp/hold");
@@ -306,8 +305,6 @@ fn abandoned_patch_takes_no_second_node(cluster: &mut HostsCluster) {
 }
 
 fn stopped_node_starts_with_the_declared_settings(cluster: &mut HostsCluster) {
-    // c1 was down when the last roll released its lease, and keeps it for a minute.
-    clock::pause_thread(Duration::from_secs(60));
     run(cluster, "node stop b1", 0);
     assert!(run(cluster, "cluster status", 10).contains("start b1: kvctl node start b1"));
     write_spec(cluster, "{max-value-size: 64KiB}");

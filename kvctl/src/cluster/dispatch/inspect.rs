@@ -112,7 +112,9 @@ pub(crate) async fn find_lock_holder(session: &Session, target: &Target) -> Opti
         Specification::Hosts(machines) => lease_refusal_on_hosts(session, &cluster, machines.topology()).await?,
     };
 
-    let LeaseRefused::Held { holder, .. } = refusal else { return None };
+    let (LeaseRefused::Held { holder, .. } | LeaseRefused::HeldByMinority { holder, .. }) = refusal else {
+        return None;
+    };
     Some(LockHolder { description: format!("{holder} holds this cluster's maintenance lease"), is_lease: true })
 }
 

@@ -62,7 +62,7 @@ async fn request_until_decided(
     loop {
         let votes = request(seconds).await;
         let outcome = count_votes(&votes);
-        if !matches!(outcome, Err(LeaseRefused::Held { .. })) {
+        if !outcome.as_ref().is_err_and(LeaseRefused::has_other_holder) {
             return outcome;
         }
 
@@ -107,9 +107,12 @@ pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis,
     }
 
     for (_, vote) in votes {
-        if let LeaseVote::Held { holder, until } = vote {
-            return Err(LeaseRefused::Held { holder: holder.clone(), until: until.clone() });
+        let LeaseVote::Held { holder, until } = vote.clone() else { continue };
+        // An operator at work renews the lease on every node that responds, so a grant shows that there is none.
+        if granted > 0 && !has_majority_holder(votes) {
+            return Err(LeaseRefused::HeldByMinority { holder, until });
         }
+        return Err(LeaseRefused::Held { holder, until });
     }
     let silent = votes.iter().filter_map(|(node, vote)| match vote {
         LeaseVote::Silent { why } => Some(format!("{node}: {why}")),
@@ -163,6 +166,23 @@ mod tests {
         check("huu", "ann holds this cluster's maintenance lease until noon");
         check("-uu", "too few nodes granted the maintenance lease (0, but it needs 1): n0: refused");
         check("uuu", "NobodyKnows");
+    }
+
+    /// Covers all votes of up to five nodes.
+    #[test]
+    fn holder_is_a_minority_only_if_the_vote_is_split() {
+        for count in 1..=5 {
+            for number in 0..3_usize.pow(count) {
+                let letters: String =
+                    (0..count).map(|place| ['g', 'h', '-'][number / 3_usize.pow(place) % 3]).collect();
+                let [granted, held] = ["g", "h"].map(|letter| letters.matches(letter).count());
+                let is_split = [granted, held].iter().all(|share| *share > 0 && share * 2 <= letters.len());
+
+                let outcome = count_votes(&votes(&letters));
+
+                assert_eq!(matches!(outcome, Err(LeaseRefused::HeldByMinority { .. })), is_split, "{letters}");
+            }
+        }
     }
 
     /// Checks the durations that are requested. Each word of `letters` has the votes until the next pause.

@@ -40,7 +40,7 @@ impl LeaseGuard {
     /// Acquires the lock and the lease, or renews the lease.
     ///
     /// # Errors
-    /// Another kvctl or operator holds the cluster, or too few nodes responded. The lock is kept in the second
+    /// Another kvctl or operator holds the cluster, or too few nodes granted the lease. The lock is kept in the second
     /// case, because a start needs no majority, and after a failed renewal, because nodes may be restarting.
     pub async fn take(
         &self,

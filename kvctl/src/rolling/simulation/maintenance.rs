@@ -80,7 +80,7 @@ fn each_start_succeeds_whichever_nodes_are_down() {
 }
 
 #[test]
-fn start_is_refused_while_any_running_node_names_another_operator() {
+fn start_is_refused_while_all_running_nodes_name_another_operator() {
     let mut world = SimRollCluster::new(0, 3, 1, 3);
     let other = OperatorLease { id: "other".to_owned(), holder: "ann".to_owned() };
     world.lease(&other, 600_000).expect("nobody else has it");
@@ -88,6 +88,27 @@ fn start_is_refused_while_any_running_node_names_another_operator() {
 
     assert!(matches!(run_on_node(&mut world, RollGoal::Start, 0), RollOutcome::NoLease { .. }));
     assert_eq!(world.nodes[0].restarts, 0);
+}
+
+/// Covers every set of stopped nodes, with a leftover lease on each node in turn.
+#[test]
+fn leftover_lease_of_one_node_does_not_block_a_start() {
+    for nodes_per_zone in [1, 2] {
+        let count = 3 * nodes_per_zone;
+        for set in 1..1_u64 << count {
+            let (stopped, running): (Vec<usize>, Vec<usize>) = (0..count).partition(|index| set & (1 << index) != 0);
+            // A single running node cannot show whether its lease is a leftover.
+            for keeper in running.iter().filter(|_| running.len() > 1) {
+                let mut world = SimRollCluster::new(set, 3, nodes_per_zone, 3);
+                stopped.iter().for_each(|index| world.stop(*index, u64::MAX));
+                world.nodes[*keeper].lease = Some(("ended".to_owned(), u64::MAX));
+
+                let outcome = run_on_node(&mut world, RollGoal::Start, stopped[0]);
+
+                assert_eq!(outcome, RollOutcome::Done, "{stopped:?} are stopped, and {keeper} has the lease");
+            }
+        }
+    }
 }
 
 #[test]

@@ -103,7 +103,7 @@ pub(super) struct SimRollNode {
     pub(super) patch_result: Option<bool>,
     /// Whether the node was started during its patch, so that its host has not rebooted.
     pub(super) awaits_reboot: bool,
-    lease: Option<(String, u64)>,
+    pub(super) lease: Option<(String, u64)>,
 }
 
 const NEVER: u64 = u64::MAX;
@@ -412,13 +412,13 @@ impl SimRollCluster {
     pub(super) fn lease(&mut self, lease: &OperatorLease, ttl: u64) -> Result<(), LeaseRefused> {
         let now = self.now;
         let mut granted = 0;
-        let mut other = None;
+        let mut others = Vec::new();
         for index in 0..self.nodes.len() {
             if !self.is_up(index) {
                 continue;
             }
             match &self.nodes[index].lease {
-                Some((id, until)) if *id != lease.id && *until > now => other = Some(id.clone()),
+                Some((id, until)) if *id != lease.id && *until > now => others.push(id.clone()),
                 _ => {
                     self.nodes[index].lease = Some((lease.id.clone(), now + ttl));
                     granted += 1;
@@ -426,8 +426,10 @@ impl SimRollCluster {
             }
         }
         let needed = self.nodes.len() / 2 + 1;
-        match other {
+        let is_split = granted > 0 && others.len() < needed;
+        match others.pop() {
             _ if granted >= needed => Ok(()),
+            Some(holder) if is_split => Err(LeaseRefused::HeldByMinority { holder, until: "soon".to_owned() }),
             Some(holder) => Err(LeaseRefused::Held { holder, until: "soon".to_owned() }),
             None => Err(LeaseRefused::TooFew { granted, needed, why: "no answer".to_owned() }),
         }

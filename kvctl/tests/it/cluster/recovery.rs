@@ -11,7 +11,7 @@ use testkit::wait::eventually;
 
 use super::local::LocalTestCluster;
 use super::maintenance::{restarted_since, running_values, write_spec};
-use super::rolling_refused::set_foreign_lease;
+use super::rolling_refused::{set_foreign_lease, set_foreign_lease_on};
 use super::rolling_resumed::kill_roll_at_stage;
 use super::walk::{self, WalkedCluster};
 
@@ -81,6 +81,22 @@ fn node_start_ends_an_outage_unless_another_operator_is_at_work() {
     let started = local.follow_hint(&local.exits(10, "cluster status"), "start b1");
     local.exits(0, "kv put key value");
     local.follow_hint(&started, "start c1");
+    eventually("the cluster is healthy", || local.run("cluster status").exit == 0);
+}
+
+#[test]
+fn node_start_ignores_the_lease_of_a_node_that_missed_its_release() {
+    let local = LocalTestCluster::started();
+    set_foreign_lease(&local, 600);
+    local.kill(local.pids().get("b1"));
+    set_foreign_lease_on(&local, &[0, 2], 0);
+    local.exits(0, "node start b1");
+
+    local.kill(local.pids().get("c1"));
+    let refusal = local.exits(13, "rolling-restart --accept-outage --yes");
+    assert!(refusal.contains("ann, moving house"), "{refusal}");
+    local.follow_hint(&local.exits(10, "cluster status"), "start c1");
+
     eventually("the cluster is healthy", || local.run("cluster status").exit == 0);
 }
 

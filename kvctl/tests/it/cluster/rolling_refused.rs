@@ -30,7 +30,13 @@ fn command_lines(pids: &BTreeMap<String, u32>) -> BTreeMap<String, Vec<u8>> {
 
 /// Takes the lease on every node as another operator, or releases it if `seconds` is 0.
 pub(super) fn set_foreign_lease(local: &LocalTestCluster, seconds: u32) {
+    set_foreign_lease_on(local, &Vec::from_iter(0..local.credentials().0.len()), seconds);
+}
+
+/// Like [`set_foreign_lease`], for the nodes at these positions among the context's endpoints.
+pub(super) fn set_foreign_lease_on(local: &LocalTestCluster, nodes: &[usize], seconds: u32) {
     let (endpoints, ca_pem, token) = local.credentials();
+    let endpoints = nodes.iter().map(|node| endpoints[*node].clone()).collect();
     let client = Client::new(&Config::new(endpoints, ca_pem, Some(token))).expect("a context that works");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let request = LeaseRequest { id: "another".to_owned(), holder: "ann, moving house".to_owned(), seconds };
