@@ -1,6 +1,6 @@
-//! Records the traffic that extra security groups on a node or load balancer admit, and compares it with a baseline.
+//! Records what an extra security group, the default group or a prefix list admits, and compares it with a baseline.
 //!
-//! The fingerprint of such a finding names only the groups, whose rules can change later. A baseline therefore records
+//! The fingerprint of such a finding does not name the sources, which can change later. A baseline therefore records
 //! the rules as lines such as `tcp/22 from 192.0.2.0/24`, which are compared as sets of packets. A source group is
 //! recorded by name, because its members come and go. Outbound rules are not recorded.
 
@@ -13,6 +13,7 @@ use super::baseline::Baseline;
 use super::exposure::masks::{mask_block, select_masked};
 use super::finding::VerifyReport;
 use super::layers::groups::{GroupRule, ResolvedGroups, RulePeerKind, RuleTraffic};
+use crate::network::ClusterGroup;
 use crate::resource::{Direction, Peer};
 
 /// Separates the ports of a record from its source.
@@ -22,12 +23,12 @@ const GROUP: &str = "group ";
 /// The most records in a message. A prefix list can have a thousand entries.
 const MAX_LISTED: usize = 10;
 
-/// The inbound traffic that some extra groups allow together.
+/// The inbound traffic that the rules behind one finding allow together.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admission {
-    /// The names of the groups, joined with commas.
-    groups: String,
+    /// The rules that the fingerprint alone accepts, such as `any rule of sg-ops`.
+    scope: String,
     /// One line for each rule and source; `None` if the rules of a group were not read.
     pub(super) records: Option<BTreeSet<String>>,
 }
@@ -38,10 +39,16 @@ impl Admission {
         let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
         let is_read = ids.iter().all(|id| groups.is_read(id));
         let records = groups.rules_of(&ids, Direction::In).into_iter().flat_map(records_of).collect();
-        Self { groups: names.join(", "), records: is_read.then_some(records) }
+        Self { scope: format!("any rule of {}", names.join(", ")), records: is_read.then_some(records) }
     }
 
-    /// Describes what the groups admit beyond the `recorded` lines of a baseline, if anything.
+    /// Describes the `rules` that open these ports of a group to prefix lists.
+    pub(super) fn of_prefix_lists(group: ClusterGroup, ports: &RuleTraffic, rules: &[&GroupRule<'_>]) -> Self {
+        let records = rules.iter().copied().flat_map(records_of).collect();
+        Self { scope: format!("any prefix list for {} of {group}", ports.ports_label()), records: Some(records) }
+    }
+
+    /// Describes what the rules admit beyond the `recorded` lines of a baseline, if anything.
     pub(super) fn excess_over(&self, recorded: &BTreeSet<String>) -> Option<String> {
         let Some(records) = &self.records else {
             return Some("the rules could not be read to compare them with the baseline".to_owned());
@@ -143,8 +150,8 @@ pub(super) fn mask_source(record: &str, sensitive: &[String]) -> String {
     record.to_owned()
 }
 
-/// Returns a note for each extra group that is accepted whatever its rules are: by a waiver, or by a baseline entry
-/// without packets.
+/// Returns a note for each group or prefix list that is accepted whatever it admits: by a waiver, or by a baseline
+/// entry without packets.
 #[doc(hidden)]
 #[must_use]
 pub fn unlimited_acceptance_notes(report: &VerifyReport, baseline: Option<&Baseline>) -> BTreeSet<String> {
@@ -159,7 +166,7 @@ pub fn unlimited_acceptance_notes(report: &VerifyReport, baseline: Option<&Basel
         let can_be_recorded = is_by_baseline && admission.records.is_some();
         let advice = if can_be_recorded { "; to accept only that, use --write-baseline again" } else { "" };
         let state = admission.describe();
-        notes.insert(format!("the {} accepts any rule of {}, {state}{advice}", accepted.by, admission.groups));
+        notes.insert(format!("the {} accepts {}, {state}{advice}", accepted.by, admission.scope));
     }
     notes
 }
@@ -191,9 +198,9 @@ mod tests {
             (&masked, "tcp/22 from 192.0.2.0/25", true),
             (&masked, "tcp/22 from 192.0.2.0/23", false),
         ] {
-            let admission = Admission { groups: "extra".to_owned(), records: Some(lines(current)) };
+            let admission = Admission { scope: "extra".to_owned(), records: Some(lines(current)) };
             assert_eq!(admission.excess_over(&lines(recorded)).is_none(), is_accepted, "{current} after {recorded}");
         }
-        assert!(Admission { groups: "extra".to_owned(), records: None }.excess_over(&lines("")).is_some());
+        assert!(Admission { scope: "extra".to_owned(), records: None }.excess_over(&lines("")).is_some());
     }
 }

@@ -1,7 +1,7 @@
 //! Baselines record known findings. These are still reported, but only new findings affect the verdict.
 //!
 //! A baseline lists fingerprints, which contain no cloud ids. Entries that no longer match a finding are reported, so
-//! that the baseline can shrink. Exposure findings and extra security groups are also matched by their packets. The
+//! that the baseline can shrink. Findings that can grow under one fingerprint are also matched by their packets. The
 //! caller does the file I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ pub struct Baseline {
     /// The creation time, as RFC 3339 in UTC.
     pub taken: String,
     pub fingerprints: BTreeSet<String>,
-    /// The ports and sources of each exposure finding and each finding about extra groups, by fingerprint.
+    /// The ports and sources of each finding that can grow, by fingerprint.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub packets: BTreeMap<String, BTreeSet<String>>,
@@ -139,7 +139,7 @@ fn match_finding(
         used_fingerprints.insert(finding.fingerprint.clone());
     }
 
-    // Earlier releases recorded no packets of extra groups, and such an entry accepts whatever they admit.
+    // Earlier releases recorded no packets for these findings, and such an entry accepts any.
     if let (Some(admission), Some(recorded)) = (&finding.admission, baseline.packets.get(&finding.fingerprint))
         && is_listed
         && finding.accepted.is_none()

@@ -177,7 +177,7 @@ pub struct Finding {
     #[doc(hidden)]
     #[serde(skip)]
     pub traffic: Option<Box<FindingTraffic>>,
-    /// The inbound traffic of the groups, if the finding is that extra security groups are attached.
+    /// The inbound traffic behind the finding, if that can grow under the same fingerprint.
     #[doc(hidden)]
     #[serde(skip)]
     pub admission: Option<Box<Admission>>,

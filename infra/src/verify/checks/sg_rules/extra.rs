@@ -10,6 +10,7 @@ use super::analysis::{DIRECTIONS, GroupAnalysis, peer_label};
 use super::world;
 use crate::network::ClusterGroup;
 use crate::resource::{Direction, Peer, ResourceKey};
+use crate::verify::admission::Admission;
 use crate::verify::check::{Check, CheckContext, FindingCache};
 use crate::verify::defects::{GroupDefect, IntendedTraffic, RulesToRevoke};
 use crate::verify::finding::{Finding, Severity, Witness};
@@ -230,7 +231,17 @@ fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, e
     let defect = defect(analysis, extra, denied, rules);
     let finding = check.finding(analysis.subject(group), &[fingerprint_item(extra)], &defect);
     let witness = analysis.sample_packet(attached, direction, &reported_packets).map(Witness::passing);
-    Finding { severity, witness, because: rule_ids, desired: replacements, ..finding }
+    let admission = admission(class, extra).map(Box::new);
+    Finding { severity, witness, because: rule_ids, desired: replacements, admission, ..finding }
+}
+
+/// Returns what prefix lists admit, because the fingerprint names neither the lists nor their entries.
+fn admission(class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Option<Admission> {
+    if class != ExtraRuleClass::List || extra.direction == Direction::Out {
+        return None;
+    }
+    let rules: Vec<&GroupRule<'_>> = extra.rules.iter().map(|(rule, _)| *rule).collect();
+    Some(Admission::of_prefix_lists(extra.group, &extra.traffic, &rules))
 }
 
 /// Omits the peer of rules that open a port to the internet, so that it does not matter how their sources are split.

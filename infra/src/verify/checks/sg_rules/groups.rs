@@ -11,6 +11,7 @@ use crate::network::{ClusterGroup, RulePeer};
 use crate::observed::ObservedResource;
 use crate::plan::StepAction;
 use crate::resource::{DesiredResource, Direction, Kind, Reference, ResourceKey, Spec};
+use crate::verify::admission::Admission;
 use crate::verify::check::{Check, CheckContext};
 use crate::verify::defects::{GroupDefect, NetworkDefect};
 use crate::verify::finding::{Finding, FindingSubject};
@@ -41,10 +42,13 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
         return Vec::new();
     }
 
+    let names = ["the default group".to_owned()];
+    let admission = Admission::of(&GroupAnalysis::of(context).groups, std::slice::from_ref(&id), &names);
+
     // The group exists, so `missing` supplies only its kind and name.
     let subject = FindingSubject { id, ..FindingSubject::missing(desired) };
     let finding = check.finding(subject, &["default"], &GroupDefect::DefaultHasRules { rules: &rule_ids });
-    vec![Finding { because: rule_ids, ..finding }]
+    vec![Finding { because: rule_ids, admission: Some(Box::new(admission)), ..finding }]
 }
 
 /// Reports that the default group is not managed. A Terraform file may omit it, but AWS creates it anyway, with rules.

@@ -302,6 +302,7 @@ pub(super) const CHECKS: &[Check] = &[
             therefore does not accept this finding.",
         fix: "revoke or narrow the listed rules, or detach the group",
         example: "the internet (0.0.0.0/0) may reach tcp/7946 of node-a1 through company-scanner",
+        queries: &[SnapshotQuery::Groups],
         run: extra_groups::check_internet_access,
         ..BASE_ATTACHMENT_CHECK
     },

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use packets::Packet;
 
 use super::cases::{Dice, two_zones};
@@ -145,6 +146,30 @@ fn check_seed(seed: u64) -> Vec<String> {
 fn accepting_a_group_does_not_accept_a_later_opening() {
     let faults: Vec<String> = super::seeds(60, 400).flat_map(check_seed).collect();
     assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
+}
+
+/// Covers every pair of these sources, in the default group, in a second prefix list, and as a list's further entry.
+#[test]
+fn baseline_accepts_no_new_source_of_the_default_group_or_a_prefix_list() {
+    let sources = ["192.0.2.0/24", "192.0.2.0/25", "192.0.2.128/25", "203.0.113.9/32", "128.0.0.0/1"];
+    let list = "sg-prefix-list pl-1 OLD; sg-add nodes in tcp 7946 pl-1";
+    for (accepted, grown) in [
+        ("sg-add default in tcp 22 OLD", "sg-add default in tcp 22 OLD; sg-add default in tcp 22 NEW"),
+        (list, "sg-prefix-list pl-1 OLD NEW; sg-add nodes in tcp 7946 pl-1"),
+        (list, "sg-prefix-list pl-2 NEW; sg-add nodes in tcp 7946 pl-2"),
+    ] {
+        for (old, new) in sources.iter().flat_map(|old| sources.map(|new| (*old, new))) {
+            let report = |edits: &str| fixture_with_edits(&edits.replace("OLD", old).replace("NEW", new)).report();
+            let [old_block, new_block] = [old, new].map(|text| text.parse::<IpNet>().expect("a block"));
+            let recorded = Baseline::of(&report(accepted), "2026-01-01T00:00:00Z");
+            let of_earlier_release = Baseline { format: 1, packets: [].into(), ..recorded.clone() };
+            let after = report(grown);
+            let passes = |baseline| baseline::compare(after.clone(), baseline).report.verdict == VerifyVerdict::Pass;
+
+            assert_eq!(passes(&recorded), old_block.contains(&new_block), "{grown}: {old}, {new}");
+            assert!(passes(&of_earlier_release), "{grown}: {old}, {new}");
+        }
+    }
 }
 
 #[test]
