@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::observed::ObservedCluster;
-use crate::resource::DesiredResource;
+use crate::resource::{DesiredResource, Kind};
 
 /// Returns the observed keys that no desired resource has, as far as a list with commas can name them.
 #[must_use]
@@ -14,11 +14,31 @@ pub fn find_foreign_tag_keys(desired: &[DesiredResource], observed: &ObservedClu
     let own: BTreeSet<&String> = desired.iter().flat_map(|resource| resource.tags.keys()).collect();
     // The provider would neither send nor read an ignored key. Some of ours, such as the format tag, are not desired.
     let is_foreign = |key: &&String| !own.contains(key) && !key.starts_with("kvstore:");
-    // The provider splits the list at commas and trims each part, which could turn a foreign key into one of ours.
-    let can_be_listed = |key: &&String| !key.contains(',') && key.trim() == key.as_str();
 
     let keys = observed.found.iter().flat_map(|found| found.tags.keys());
-    keys.filter(is_foreign).filter(can_be_listed).cloned().collect()
+    keys.filter(is_foreign).filter(|key| can_be_listed(key)).cloned().collect()
+}
+
+/// Describes each foreign tag that the provider cannot ignore, and that therefore blocks a repair.
+#[doc(hidden)]
+#[must_use]
+pub fn find_blocking_tags(desired: &[DesiredResource], observed: &ObservedCluster) -> Vec<String> {
+    let own: BTreeSet<&String> = desired.iter().flat_map(|resource| resource.tags.keys()).collect();
+
+    let mut causes = Vec::new();
+    // A lost instance takes its tags with it.
+    for found in observed.found.iter().filter(|found| found.spec.kind() != Kind::Instance) {
+        for key in found.tags.keys().filter(|key| !own.contains(key) && !can_be_listed(key)) {
+            let id = &found.id;
+            causes.push(format!("Terraform cannot ignore the tag {key:?} of {id}; remove the tag, or change its key"));
+        }
+    }
+    causes
+}
+
+/// The provider splits the list at commas and trims each part, which could turn a foreign key into one of ours.
+fn can_be_listed(key: &str) -> bool {
+    !key.contains(',') && key.trim() == key
 }
 
 #[cfg(test)]
@@ -39,6 +59,8 @@ mod tests {
             observed.found[position].tags.extend(keys.map(|key| (key.to_owned(), "other".to_owned())));
 
             assert_eq!(find_foreign_tag_keys(&desired, &observed), ["backup plan".to_owned()].into());
+            let is_instance = observed.found[position].spec.kind() == Kind::Instance;
+            assert_eq!(find_blocking_tags(&desired, &observed).len(), if is_instance { 0 } else { 2 });
         }
     }
 }

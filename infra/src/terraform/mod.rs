@@ -32,7 +32,7 @@ pub use backend::{LOCK_SUFFIX, StateBackend};
 pub use changes::{ChangeAction, ChangesError, TerraformChanges, TerraformResourceChange};
 pub use events::{ChangeCounts, Diagnostic, DiagnosticSeverity, MAX_LINE_BYTES, TerraformEvent, TerraformPhase, parse};
 #[doc(hidden)]
-pub use foreign_tags::find_foreign_tag_keys;
+pub use foreign_tags::{find_blocking_tags, find_foreign_tag_keys};
 pub use lock::{LockInfo, MAX_LOCK_BYTES};
 pub use orphans::find_orphans;
 #[doc(hidden)]

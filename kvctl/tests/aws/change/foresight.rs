@@ -77,6 +77,11 @@ pub(crate) fn check_foresight(bed: &AwsTestBed, engine: &str, kvctl: Kvctl<'_>) 
         let key = format!("foreign key {number}");
         client.ec2("CreateTags", &[("ResourceId.1", id), ("Tag.1.Key", &key), ("Tag.1.Value", "daily")]).xml();
     }
+    let with_comma = [("ResourceId.1", tagged[1].as_str()), ("Tag.1.Key", "owner, team"), ("Tag.1.Value", "ops")];
+    client.ec2("CreateTags", &with_comma).xml();
+    let warnings = idle_warnings(&schedule, "", Vec::new());
+    assert_eq!(warnings.iter().any(|warning| warning.contains("owner, team")), engine == "terraform", "{warnings:?}");
+    client.ec2("DeleteTags", &with_comma).xml();
     assert_eq!(idle_warnings(&schedule, "", Vec::new()), [""; 0]);
     let rehearsed = launch_tags(bed, DRY_RUN);
 

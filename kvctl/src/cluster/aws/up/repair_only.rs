@@ -10,6 +10,7 @@ use infra::observed::ObservedCluster;
 use infra::plan::{NodeRepairs, RepairAction, RepairFacts, StepAction};
 use infra::provider::aws::find_retired_instances;
 use infra::resource::Kind;
+use infra::terraform::find_blocking_tags;
 use infra::topology::NodeName;
 
 use super::repair_report::RepairReport;
@@ -128,6 +129,7 @@ impl Repairer<'_> {
             causes.extend(preflight::find_launch_problems(target, connected, &rehearsal.plan, is_refresh).await);
         }
         if connected.engine == AwsEngine::Terraform {
+            causes.extend(find_blocking_tags(&connected.managed_resources(), observed));
             causes.extend(terraform::repair::find_state_problem(target, connected).await);
         }
         Ok(causes)
