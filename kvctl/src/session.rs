@@ -234,7 +234,7 @@ fn read_token(context: &ClusterContext) -> Result<String, CommandError> {
 fn read_secret_file(context: &ClusterContext, path: &Path) -> Result<Vec<u8>, CommandError> {
     read_bounded(path, MAX_SECRET_BYTES)?.ok_or_else(|| {
         let remedy = match context.provider.as_str() {
-            REMOTE => "ask the cluster's operator for it; to see the expected path: kvctl context show",
+            REMOTE => "check the path, or ask the cluster's operator for the file",
             _ if path.ends_with("admin.token") => secrets::LOST_ADMIN_TOKEN_HINT,
             _ => "check the path, or restore the file from a copy; see: kvctl context show",
         };
