@@ -143,7 +143,7 @@ pub(super) fn parse_lease_vote(reported: Result<AgentReport, AgentError>) -> Lea
     let Some(response) = response else { return LeaseVote::Silent { why: "it sent no response".to_owned() } };
     match (response.status, serde_json::from_slice::<LeaseDocument>(&response.body)) {
         (200, Ok(document)) if document.granted => LeaseVote::Granted,
-        (200, Ok(document)) => LeaseVote::Held { holder: document.holder, until: document.until },
+        (200, Ok(document)) => LeaseVote::Held { id: document.id, holder: document.holder, until: document.until },
         // The node runs a release without leases.
         (404, _) => LeaseVote::Unaware,
         _ => LeaseVote::Silent { why: error_message(&response) },
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn maps_lease_responses_to_votes() {
         let document = |granted: bool| format!(r#"{{"granted":{granted},"id":"1","holder":"ann","until":"noon"}}"#);
-        let held = LeaseVote::Held { holder: "ann".to_owned(), until: "noon".to_owned() };
+        let held = LeaseVote::Held { id: "1".to_owned(), holder: "ann".to_owned(), until: "noon".to_owned() };
         for (status, body, expected) in [
             (200, document(true), LeaseVote::Granted),
             (200, document(false), held),

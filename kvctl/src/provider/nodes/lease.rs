@@ -3,13 +3,15 @@
 //! A majority must grant the lease, so two operators cannot both hold it. Nodes of a release without leases do not
 //! vote. If no node votes, only the provider's own lock excludes other operators.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use infra::topology::NodeName;
+use kvnode_api::types::LeaseRequest;
 use kvnode_runtime::clock;
 use protocol::lease::MAX_LEASE_SECONDS;
 
-use crate::rolling::driver::{LeaseBasis, LeaseRefused};
+use crate::rolling::driver::{LeaseBasis, LeaseRefused, OperatorLease};
 
 /// Requests that may each end in a split vote, before the lease counts as held by another operator.
 const MAX_REQUESTS: u32 = 8;
@@ -23,6 +25,9 @@ pub enum LeaseVote {
     Granted,
     /// Another operator holds the lease.
     Held {
+        /// The id of that operator's lease.
+        #[doc(hidden)]
+        id: String,
         holder: String,
         /// The lease's expiry, in RFC 3339.
         until: String,
@@ -49,6 +54,31 @@ pub async fn acquire_or_renew(
     // The pause is random, so that operators who split the vote do not collide again.
     let pause = async || clock::sleep(MAX_SPLIT_PAUSE.mul_f64(rand::random())).await;
     request_until_decided(seconds, request, pause).await
+}
+
+/// Sends a request for `lease` to every node, and returns their votes. Once a majority has granted it, the other nodes'
+/// leases are void and are replaced.
+///
+/// A node that was down when a command ended still has that command's lease. It would otherwise cost this operation its
+/// majority as soon as another node restarts.
+pub(crate) async fn request_and_replace_leftovers(
+    lease: &OperatorLease,
+    seconds: u32,
+    send: impl AsyncFn(LeaseRequest) -> Vec<(NodeName, LeaseVote)>,
+) -> Vec<(NodeName, LeaseVote)> {
+    let votes = send(lease.request(seconds)).await;
+    let other_ids: BTreeSet<&String> = votes
+        .iter()
+        .filter_map(|(_, vote)| if let LeaseVote::Held { id, .. } = vote { Some(id) } else { None })
+        .collect();
+    if seconds == 0 || other_ids.is_empty() || count_votes(&votes).is_err() {
+        return votes;
+    }
+
+    for id in other_ids {
+        send(LeaseRequest { id: id.clone(), ..lease.request(0) }).await;
+    }
+    send(lease.request(seconds)).await
 }
 
 /// Requests the lease, and retries after a `pause` while the vote is split between operators, none of whom has a
@@ -107,7 +137,7 @@ pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis,
     }
 
     for (_, vote) in votes {
-        let LeaseVote::Held { holder, until } = vote.clone() else { continue };
+        let LeaseVote::Held { holder, until, .. } = vote.clone() else { continue };
         // An operator at work renews the lease on every node that responds, so a grant shows that there is none.
         if granted > 0 && !has_majority_holder(votes) {
             return Err(LeaseRefused::HeldByMinority { holder, until });
@@ -129,13 +159,20 @@ pub use self::{LeaseVote as Vote, acquire_or_renew as take};
 mod tests {
     use std::cell::{Cell, RefCell};
 
+    use futures_util::FutureExt;
+    use protocol::lease::{Lease, LeaseClaim};
+
     use super::*;
+
+    fn held_by(holder: &str) -> LeaseVote {
+        LeaseVote::Held { id: holder.to_owned(), holder: holder.to_owned(), until: "noon".to_owned() }
+    }
 
     fn votes(letters: &str) -> Vec<(NodeName, LeaseVote)> {
         let vote = |letter: char| match letter {
             'g' => LeaseVote::Granted,
-            'h' => LeaseVote::Held { holder: "ann".to_owned(), until: "noon".to_owned() },
-            'b' => LeaseVote::Held { holder: "bob".to_owned(), until: "noon".to_owned() },
+            'h' => held_by("ann"),
+            'b' => held_by("bob"),
             'u' => LeaseVote::Unaware,
             _ => LeaseVote::Silent { why: "refused".to_owned() },
         };
@@ -185,6 +222,41 @@ mod tests {
         }
     }
 
+    /// Covers all states of up to five nodes, which decide as real ones do: free, silent, or leased to one of two others.
+    #[test]
+    fn other_leases_are_replaced_exactly_if_a_majority_has_granted_ours() {
+        let ours = OperatorLease { id: "ours".to_owned(), holder: "me".to_owned() };
+        let lease_of = |id: &str| Some(Lease { id: id.to_owned(), holder: id.to_owned(), until_micros: 1 });
+        for count in 1..=5 {
+            for number in 0..4_usize.pow(count) {
+                let before: Vec<&str> =
+                    (0..count).map(|place| ["free", "silent", "ann", "bob"][number / 4_usize.pow(place) % 4]).collect();
+                let kept = RefCell::new(Vec::from_iter(before.iter().map(|id| lease_of(id).filter(|_| *id != "free"))));
+                let send = async |request: LeaseRequest| {
+                    let claim = LeaseClaim::new(request.id, request.holder, request.seconds).expect("valid");
+                    let mut all = votes(&"-".repeat(before.len()));
+                    for (place, lease) in kept.borrow_mut().iter_mut().enumerate() {
+                        if before[place] != "silent" {
+                            let decision = claim.decide(lease.take(), 0);
+                            all[place].1 =
+                                if decision.granted { LeaseVote::Granted } else { held_by(&decision.lease.id) };
+                            *lease = Some(decision.lease);
+                        }
+                    }
+                    all
+                };
+
+                request_and_replace_leftovers(&ours, 60, send).now_or_never().expect("nothing waits");
+
+                let has_majority = before.iter().filter(|id| **id == "free").count() * 2 > before.len();
+                for (earlier, lease) in before.iter().zip(kept.take()) {
+                    let is_ours = *earlier == "free" || (has_majority && *earlier != "silent");
+                    assert_eq!(lease.expect("some lease").id, if is_ours { "ours" } else { earlier }, "{before:?}");
+                }
+            }
+        }
+    }
+
     /// Checks the durations that are requested. Each word of `letters` has the votes until the next pause.
     #[track_caller]
     fn check_requests(letters: &str, granted: bool, expected: &[u32]) {
@@ -195,8 +267,7 @@ mod tests {
             votes(letters.split(' ').cycle().nth(pauses.get()).expect("a word"))
         };
         let pause = async || pauses.set(pauses.get() + 1);
-        let taken =
-            futures_util::FutureExt::now_or_never(request_until_decided(60, request, pause)).expect("nothing waits");
+        let taken = request_until_decided(60, request, pause).now_or_never().expect("nothing waits");
         assert_eq!((taken.is_ok(), requested.into_inner().as_slice()), (granted, expected), "{letters}");
     }
 

@@ -18,6 +18,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use infra::topology::{NodeName, ZoneName};
 use kvclient::Client;
+use kvnode_api::types::LeaseRequest;
 use kvnode_runtime::clock;
 
 use crate::rolling::driver::{ActionError, LeaseBasis, LeaseRefused, OperatorLease};
@@ -116,12 +117,14 @@ impl ClusterNodes {
     /// # Errors
     /// Another operator holds the lease, or too few nodes responded.
     pub async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
-        lease::acquire_or_renew(duration, async |seconds| self.request_lease(lease, seconds).await).await
+        let send = async |request| self.request_lease(request).await;
+        let request = async |seconds| lease::request_and_replace_leftovers(lease, seconds, &send).await;
+        lease::acquire_or_renew(duration, request).await
     }
 
     /// Releases the lease. On an unreachable node it expires instead.
     pub async fn release(&self, lease: &OperatorLease) {
-        self.request_lease(lease, 0).await;
+        self.request_lease(lease.request(0)).await;
     }
 
     /// Releases one node's grant of the lease.
@@ -135,15 +138,15 @@ impl ClusterNodes {
     /// grants nothing that could make another operator's request fail.
     pub(crate) async fn check_lease(&self) -> Result<LeaseBasis, LeaseRefused> {
         let unused = OperatorLease { id: "check".to_owned(), holder: "a waiting command".to_owned() };
-        lease::count_votes(&self.request_lease(&unused, 0).await)
+        lease::count_votes(&self.request_lease(unused.request(0)).await)
     }
 
-    async fn request_lease(&self, lease: &OperatorLease, seconds: u32) -> Vec<(NodeName, LeaseVote)> {
-        let request = &lease.request(seconds);
+    async fn request_lease(&self, request: LeaseRequest) -> Vec<(NodeName, LeaseVote)> {
+        let request = &request;
         let votes = self.nodes.iter().map(|(name, (_, client))| async move {
             let vote = match client.lease(request).await {
                 Ok(response) if response.granted => LeaseVote::Granted,
-                Ok(response) => LeaseVote::Held { holder: response.holder, until: response.until },
+                Ok(response) => LeaseVote::Held { id: response.id, holder: response.holder, until: response.until },
                 // A release without leases does not have this endpoint.
                 Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => LeaseVote::Unaware,
                 Err(error) => LeaseVote::Silent { why: error.to_string() },

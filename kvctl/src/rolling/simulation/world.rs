@@ -426,9 +426,17 @@ impl SimRollCluster {
             }
         }
         let needed = self.nodes.len() / 2 + 1;
+        if granted >= needed {
+            for index in 0..self.nodes.len() {
+                if self.is_up(index) {
+                    self.nodes[index].lease = Some((lease.id.clone(), now + ttl));
+                }
+            }
+            return Ok(());
+        }
+
         let is_split = granted > 0 && others.len() < needed;
         match others.pop() {
-            _ if granted >= needed => Ok(()),
             Some(holder) if is_split => Err(LeaseRefused::HeldByMinority { holder, until: "soon".to_owned() }),
             Some(holder) => Err(LeaseRefused::Held { holder, until: "soon".to_owned() }),
             None => Err(LeaseRefused::TooFew { granted, needed, why: "no answer".to_owned() }),

@@ -85,19 +85,20 @@ fn node_start_ends_an_outage_unless_another_operator_is_at_work() {
 }
 
 #[test]
-fn node_start_ignores_the_lease_of_a_node_that_missed_its_release() {
+fn lease_that_one_node_has_kept_blocks_no_recovery() {
     let local = LocalTestCluster::started();
-    set_foreign_lease(&local, 600);
-    local.kill(local.pids().get("b1"));
-    set_foreign_lease_on(&local, &[0, 2], 0);
-    local.exits(0, "node start b1");
-
+    set_foreign_lease_on(&local, &[1], 600);
     local.kill(local.pids().get("c1"));
-    let refusal = local.exits(13, "rolling-restart --accept-outage --yes");
+
+    // Without c1 there is no majority, which only a start can do without.
+    let refusal = local.exits(13, "rolling-restart --node c1");
     assert!(refusal.contains("ann, moving house"), "{refusal}");
     local.follow_hint(&local.exits(10, "cluster status"), "start c1");
-
     eventually("the cluster is healthy", || local.run("cluster status").exit == 0);
+
+    // A command that has a majority replaces the lease, so the next one gets b1's vote.
+    local.exits(0, "node stop c1");
+    local.exits(0, "rolling-restart --node c1 --dwell 0s");
 }
 
 /// Gives nodes a disk of their own, and unmounts it on drop.
