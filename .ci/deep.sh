@@ -12,8 +12,8 @@
 #   faults      six minutes under faults, partly with 100 000 keys      ~10   kvnode, whatever orders, stores or moves
 #   churn       sessions, locks and rate limits through a GC cycle       ~4   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
-#   walks       kvctl's advice after random faults: locally, on hosts, in AWS 15 kvctl/src/{cluster,rolling,runner}
-#   upgrade     from 0.7.0 and back; the tests and clients since 0.3.0  ~30   kvnode, kvctl/src/data, wire and stored formats
+#   walks       kvctl's advice after random faults: locally, on hosts, in AWS 12 kvctl/src/{cluster,rolling,runner}
+#   upgrade     from 0.7.0 and back; the tests and clients since 0.3.0   25   kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the long emulator tests        30   infra/src/provider/aws
 #   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/cluster/aws, infra/src/provider/aws
 #   terraform   Terraform's engine: up, down, adoption, interruptions   ~33   terraform, infra/src/terraform
@@ -31,7 +31,7 @@
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
-#   consul      Patroni, Traefik, locks under faults; a real Consul (root) 12 kvctl/consul, kvnode/client
+#   consul      Patroni, Traefik, locks under faults; a real Consul (root)  8 kvctl/consul, kvnode/client
 #   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}, kvnode/src/command
 #   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
 #   fuzz        our parsers under cargo fuzz, a minute each              ~4   kvnode/fuzz, wire, stored and backup formats
