@@ -80,7 +80,7 @@ fn refused_file_is_told_its_cause_in_every_form() {
     let modules = json!([{"path": ["root"], "resources": {"aws_vpc.main": {"type": "aws_vpc"}}}]);
     let old_state = json!({"version": 3, "terraform_version": "0.11.14", "modules": modules});
     let backend = json!({"version": 3, "terraform_version": "1.11.0", "backend": {"type": "s3"}});
-    let command = "[command]/home/runner/work/_temp/1/terraform-bin show -json tfplan\n";
+    let command = "[command]/actions/_temp/1/terraform-bin show -json tfplan\n";
     let debug = "\n::debug::Terraform exited with code 0.\n::set-output name=exitcode::0\n";
 
     for (text, cause, advice) in [
