@@ -142,8 +142,7 @@ pub(super) fn parse_lease_vote(reported: Result<AgentReport, AgentError>) -> Lea
     };
     let Some(response) = response else { return LeaseVote::Silent { why: "it sent no response".to_owned() } };
     match (response.status, serde_json::from_slice::<LeaseDocument>(&response.body)) {
-        (200, Ok(document)) if document.granted => LeaseVote::Granted,
-        (200, Ok(document)) => LeaseVote::Held { id: document.id, holder: document.holder, until: document.until },
+        (200, Ok(document)) => LeaseVote::of_response(document),
         // The node runs a release without leases.
         (404, _) => LeaseVote::Unaware,
         _ => LeaseVote::Silent { why: error_message(&response) },

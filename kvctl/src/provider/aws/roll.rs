@@ -425,9 +425,7 @@ impl RollDriver for AwsRollDriver {
 
     async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
         self.operation.lock().clone_from(&lease.id);
-        let send = async |request| self.request_lease(self.instances.keys(), request).await;
-        let request = async |seconds| lease::request_and_replace_leftovers(lease, seconds, &send).await;
-        lease::acquire_or_renew(duration, request).await
+        lease::acquire(lease, duration, async |request| self.request_lease(self.instances.keys(), request).await).await
     }
 
     async fn release(&self, lease: &OperatorLease) {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use infra::topology::NodeName;
-use kvnode_api::types::LeaseRequest;
+use kvnode_api::types::{LeaseDocument, LeaseRequest};
 use kvnode_runtime::clock;
 use protocol::lease::MAX_LEASE_SECONDS;
 
@@ -38,6 +38,23 @@ pub enum LeaseVote {
     Silent { why: String },
 }
 
+impl LeaseVote {
+    pub(crate) fn of_response(response: LeaseDocument) -> Self {
+        let LeaseDocument { granted, id, holder, until } = response;
+        if granted { Self::Granted } else { Self::Held { id, holder, until } }
+    }
+}
+
+/// Acquires or renews `lease` as [`acquire_or_renew`] does, and replaces leftover leases. `send` sends one request to
+/// every node.
+pub(crate) async fn acquire(
+    lease: &OperatorLease,
+    duration: Duration,
+    send: impl AsyncFn(LeaseRequest) -> Vec<(NodeName, LeaseVote)>,
+) -> Result<LeaseBasis, LeaseRefused> {
+    acquire_or_renew(duration, async |seconds| request_and_replace_leftovers(lease, seconds, &send).await).await
+}
+
 /// Acquires or renews the lease. `request` requests it from every node for the given seconds; 0 releases it.
 ///
 /// If another operator holds it, partial grants are released at once. If too few nodes respond they are kept, because
@@ -61,7 +78,7 @@ pub async fn acquire_or_renew(
 ///
 /// A node that was down when a command ended still has that command's lease. It would otherwise cost this operation its
 /// majority as soon as another node restarts.
-pub(crate) async fn request_and_replace_leftovers(
+async fn request_and_replace_leftovers(
     lease: &OperatorLease,
     seconds: u32,
     send: impl AsyncFn(LeaseRequest) -> Vec<(NodeName, LeaseVote)>,

@@ -117,9 +117,7 @@ impl ClusterNodes {
     /// # Errors
     /// Another operator holds the lease, or too few nodes responded.
     pub async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
-        let send = async |request| self.request_lease(request).await;
-        let request = async |seconds| lease::request_and_replace_leftovers(lease, seconds, &send).await;
-        lease::acquire_or_renew(duration, request).await
+        lease::acquire(lease, duration, async |request| self.request_lease(request).await).await
     }
 
     /// Releases the lease. On an unreachable node it expires instead.
@@ -145,8 +143,7 @@ impl ClusterNodes {
         let request = &request;
         let votes = self.nodes.iter().map(|(name, (_, client))| async move {
             let vote = match client.lease(request).await {
-                Ok(response) if response.granted => LeaseVote::Granted,
-                Ok(response) => LeaseVote::Held { id: response.id, holder: response.holder, until: response.until },
+                Ok(response) => LeaseVote::of_response(response),
                 // A release without leases does not have this endpoint.
                 Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => LeaseVote::Unaware,
                 Err(error) => LeaseVote::Silent { why: error.to_string() },

@@ -120,7 +120,8 @@ impl Repairer<'_> {
     async fn foresee_failures(&self, observed: &ObservedCluster) -> Result<Vec<String>, CommandError> {
         let Self { command: AwsCommand { target, .. }, connected, options } = *self;
         let facts = RepairFacts { volumes: volumes::recorded(target)?, ..RepairFacts::default() };
-        let rehearsal = NodeRepairs::rehearse(&connected.managed_resources(), observed, facts);
+        let desired = connected.managed_resources();
+        let rehearsal = NodeRepairs::rehearse(&desired, observed, facts);
 
         let running = rehearsal.skipped.iter().filter(|(node, _)| observed.can_serve(node));
         let mut causes: Vec<String> = running.map(|(node, reason)| format!("{node}: {reason}")).collect();
@@ -129,7 +130,7 @@ impl Repairer<'_> {
             causes.extend(preflight::find_launch_problems(target, connected, &rehearsal.plan, is_refresh).await);
         }
         if connected.engine == AwsEngine::Terraform {
-            causes.extend(find_blocking_tags(&connected.managed_resources(), observed));
+            causes.extend(find_blocking_tags(&desired, observed));
             causes.extend(terraform::repair::find_state_problem(target, connected).await);
         }
         Ok(causes)
