@@ -7,6 +7,8 @@
 #[doc(hidden)]
 pub mod executable;
 #[doc(hidden)]
+pub mod process;
+#[doc(hidden)]
 pub mod run;
 #[doc(hidden)]
 pub mod search;

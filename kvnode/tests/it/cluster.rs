@@ -259,7 +259,7 @@ impl ProcessCluster {
     pub(crate) fn pause(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         if let Some(process) = &node.process {
-            process.signal(Signal::SIGSTOP);
+            process.suspend();
             node.paused = true;
         }
     }

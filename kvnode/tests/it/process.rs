@@ -73,6 +73,12 @@ impl NodeProcess {
         let _ = killpg(Pid::from_raw(group), signal);
     }
 
+    /// Sends SIGSTOP, and waits until the process serves nothing any more.
+    pub(crate) fn suspend(&self) {
+        self.signal(Signal::SIGSTOP);
+        testkit::process::wait_until_suspended(self.child.id());
+    }
+
     /// Sends SIGKILL and reaps the process, which frees its ports and locks.
     pub(crate) fn kill(mut self) {
         self.kill_and_reap();

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kvclient::types::ConditionKind::{self, *};
 use kvclient::{Client, Config};
-use kvctl::provider::local::process::{ProcStat, ProcessRecord};
+use kvctl::provider::local::process::ProcessRecord;
 use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -232,13 +232,7 @@ impl ConditionTestBed {
     }
 
     fn kill(&self, node: &str) {
-        let pid = self.record(node).pid;
-        self.local.kill([&pid]);
-        // The ports and the lock are released only when the last thread exits, which may be the main thread.
-        eventually("its threads end", || {
-            let threads = fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
-            threads <= 1 && ProcStat::of(pid).is_none_or(|stat| stat.state == 'Z')
-        });
+        self.local.kill([&self.record(node).pid]);
     }
 
     /// Starts a stopped node as an operator would by hand, with some flags changed, and records it for kvctl.

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
+use testkit::process::is_suspended;
 use testkit::wait::eventually;
 
 use super::local::LocalTestCluster;
@@ -15,12 +16,6 @@ const SHORT_DRILL_FLAGS: &str = "--for 2s --margin 1s -c 8";
 
 fn number_at(document: &Value, pointer: &str) -> u64 {
     document.pointer(pointer).and_then(Value::as_u64).unwrap_or_else(|| panic!("no {pointer} in {document}"))
-}
-
-/// Returns whether a signal has suspended the process.
-pub(super) fn is_stopped(pid: u32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T'))
 }
 
 #[test]
@@ -43,7 +38,7 @@ fn drills_inject_faults_measure_and_restore_nodes() {
     let drilled = local.json(0, &format!("drill partition c1 {SHORT_DRILL_FLAGS}"));
     assert_eq!(drilled["verdict"], "survived", "{drilled}");
     assert_eq!(local.pids(), after, "it was stopped, not killed");
-    assert!(after.values().all(|pid| !is_stopped(*pid)));
+    assert!(after.values().all(|pid| !is_suspended(*pid)));
 
     for (line, code) in [("drill node-loss z9", 2), ("drill zone-loss a1", 2), ("drill node-loss -c 0", 2)] {
         local.exits(code, line);
@@ -58,14 +53,14 @@ fn interrupted_drills_repair(local: &LocalTestCluster) {
     for interruptions in 1..=2 {
         let mut drill = local.command("drill partition c --for 60s --margin 0s -c 2");
         let mut drill = drill.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("kvctl runs");
-        eventually("c1 is cut off", || is_stopped(c1));
+        eventually("c1 is cut off", || is_suspended(c1));
         for _ in 0..interruptions {
             // It may have ended after the first.
             kill(Pid::from_raw(i32::try_from(drill.id()).expect("a pid")), Signal::SIGINT).ok();
             std::thread::sleep(std::time::Duration::from_millis(100));
         }
         assert_eq!(drill.wait().expect("it ends").code(), Some(130));
-        assert!(!is_stopped(c1), "after {interruptions}");
+        assert!(!is_suspended(c1), "after {interruptions}");
     }
 }
 
@@ -98,7 +93,7 @@ fn pause_drill_reports_each_kind_and_exact_counters() {
     assert!(run.exit == exit && report["verdict"] == verdict, "{run}");
     assert!(number_at(&report, "/counters/checked") > 0 && number_at(&report, "/counters/wrong") == 0, "{run}");
     assert_eq!(local.pids(), pids);
-    assert!(!is_stopped(pids["b1"]));
+    assert!(!is_suspended(pids["b1"]));
 
     local.exits(2, "drill pause b");
     local.kill([&pids["a1"]]);
@@ -112,12 +107,12 @@ fn paused_node_resumes_when_kvctl_is_interrupted_or_killed() {
     for signal in [Signal::SIGINT, Signal::SIGKILL] {
         let mut drill = local.command("drill pause --for 4m --margin 0s -c 2");
         let mut drill = drill.stdout(Stdio::null()).process_group(0).spawn().expect("kvctl runs");
-        while !is_stopped(c1) {
+        while !is_suspended(c1) {
             assert_eq!(drill.try_wait().expect("a child"), None, "the drill ended without pausing c1");
             std::thread::sleep(std::time::Duration::from_millis(20));
         }
         killpg(Pid::from_raw(i32::try_from(drill.id()).expect("a pid")), signal).expect("kvctl still runs");
         assert_eq!(drill.wait().expect("it ends").code(), (signal == Signal::SIGINT).then_some(130));
-        eventually("c1 is resumed", || !is_stopped(c1));
+        eventually("c1 is resumed", || !is_suspended(c1));
     }
 }

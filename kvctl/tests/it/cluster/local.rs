@@ -12,7 +12,6 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 use testkit::run::KvctlRun;
-use testkit::wait::eventually;
 
 use crate::command::TestHome;
 
@@ -135,7 +134,7 @@ impl LocalTestCluster {
         let pids: Vec<u32> = pids.into_iter().copied().collect();
         assert!(pids.iter().all(|pid| self.processes().contains(pid)), "{pids:?} are not this test's");
         pids.iter().for_each(|pid| kill_process(*pid));
-        eventually("the killed are gone", || self.processes().iter().all(|pid| !pids.contains(pid)));
+        pids.into_iter().for_each(testkit::process::wait_until_exited);
     }
 
     /// Returns the live processes whose command line contains this test's directory.

@@ -8,8 +8,12 @@ use testkit::wait::eventually;
 
 use super::local::LocalTestCluster;
 
+/// Sends a signal. After SIGSTOP, it returns only once the process can no longer react to the test's next step.
 pub(super) fn signal(pid: u32, signal: Signal) {
     kill(Pid::from_raw(pid.cast_signed()), signal).expect("the process exists");
+    if signal == Signal::SIGSTOP {
+        testkit::process::wait_until_suspended(pid);
+    }
 }
 
 fn lock_command(local: &LocalTestCluster, options: &str, script: &str) -> Command {

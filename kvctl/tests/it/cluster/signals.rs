@@ -7,10 +7,10 @@ use std::fs::{self, File};
 use std::process::{Command, Stdio};
 
 use nix::sys::signal::Signal::{self, SIGHUP, SIGTERM};
+use testkit::process::is_suspended;
 use testkit::wait::{self, eventually};
 
 use super::background::{BackgroundKvctl, SIGNALS};
-use super::drills::is_stopped;
 use super::local::LocalTestCluster;
 use super::lock::signal;
 use super::rolling_refused::set_foreign_lease;
@@ -107,7 +107,7 @@ fn each_signal_stops_each_command_without_a_held_lock_or_a_drained_node() {
             eventually(&what, || match case.progress {
                 Progress::Locked => has_locked(&local, kvctl.child.id()),
                 Progress::Printed(text) => kvctl.output().contains(text),
-                Progress::NodeCutOff => is_stopped(c1),
+                Progress::NodeCutOff => is_suspended(c1),
                 Progress::RingChanging => local.run("ring show -o json").stdout.contains("\"to\""),
                 Progress::Started => has_started(kvctl.child.id()),
             });

@@ -156,7 +156,11 @@ class Cluster:
 
     def pause(self, index: int) -> None:
         self.is_healthy = False
-        self.nodes[index].send_signal(signal.SIGSTOP)
+        node = self.nodes[index]
+        node.send_signal(signal.SIGSTOP)
+        # On a busy machine, some threads keep serving for a while after the signal has been sent.
+        if node.returncode is None:
+            os.waitid(os.P_PID, node.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self, index: int) -> None:
         self.nodes[index].send_signal(signal.SIGCONT)
