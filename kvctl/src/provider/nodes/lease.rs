@@ -78,6 +78,9 @@ pub async fn acquire_or_renew(
 ///
 /// A node that was down when a command ended still has that command's lease. It would otherwise cost this operation its
 /// majority as soon as another node restarts.
+///
+/// A replaced lease may also be the partial grant of an operator whose request is still under way. That operator cannot
+/// get a majority while this one has it, so the replacement assumes that a lease is held for longer than a request takes.
 async fn request_and_replace_leftovers(
     lease: &OperatorLease,
     seconds: u32,
@@ -171,6 +174,10 @@ pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis,
 // Names of release 0.3.0.
 #[doc(hidden)]
 pub use self::{LeaseVote as Vote, acquire_or_renew as take};
+
+#[cfg(test)]
+#[path = "lease_race_tests.rs"]
+mod race_tests;
 
 #[cfg(test)]
 mod tests {
