@@ -160,8 +160,10 @@ async fn acquire_lease(
     // The lease must cover the fault, the normal traffic before and after it, and the wait for recovery.
     let lease_duration = drill.fault_duration + 2 * drill.margin + drill.timeout;
     let granted = injector.lease(&lease, lease_duration).await;
-    let lease_basis =
-        granted.map_err(|refused| CommandError::new(Exit::Refused, refused.to_string()).hint("nothing was changed"))?;
+    let lease_basis = granted.map_err(|refused| {
+        let error = CommandError::new(Exit::Refused, refused.to_string()).hint("nothing was changed");
+        if refused.has_other_holder() { error.contended() } else { error }
+    })?;
     if let Some(warning) = lease_basis.warning() {
         session.ui.warn(warning);
     }

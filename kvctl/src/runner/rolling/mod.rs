@@ -65,11 +65,6 @@ impl RollPurpose {
     pub(crate) const fn is_part_of_up(self) -> bool {
         matches!(self, Self::NodeSettings | Self::SettingsOfUnready | Self::SettingsOfStopped)
     }
-
-    /// Returns the hint for a run that was aborted.
-    const fn resume_hint(self) -> &'static str {
-        if matches!(self, Self::RollingRestart) { output::RESUME_HINT } else { output::REPEAT_HINT }
-    }
 }
 
 /// Options of a rolling restart.
@@ -129,6 +124,15 @@ impl RollOptions {
     pub(crate) fn effective_timeout(&self, unfinished: Option<&RollJournal>) -> Duration {
         let resumed = unfinished.filter(|_| self.resume).and_then(|journal| journal.timeout);
         self.timeout.or(resumed).unwrap_or(RollLimits::default().back)
+    }
+
+    /// Returns the hint for finishing what this run was asked to do, if it stops early.
+    const fn resume_hint(&self) -> &'static str {
+        match self.purpose {
+            RollPurpose::RollingRestart if self.abandon => output::ABANDON_HINT,
+            RollPurpose::RollingRestart => output::RESUME_HINT,
+            _ => output::REPEAT_HINT,
+        }
     }
 }
 
@@ -254,7 +258,7 @@ impl<D: RollDriver> Roll<'_, D> {
         }
 
         let mut runner = RollRunner::new(session, dir, driver, machine, observation);
-        let outcome = runner.finish(options.purpose.resume_hint()).await?;
+        let outcome = runner.finish(options.resume_hint()).await?;
         if finishes_only_batch && outcome == RollOutcome::Interrupted && !session.interruption.is_requested() {
             journal_file::remove(dir);
             return Ok(Exit::Ok);
@@ -271,7 +275,7 @@ impl<D: RollDriver> Roll<'_, D> {
         elapsed: Option<Duration>,
         change: Option<&ChangeReview>,
     ) -> Result<Exit, CommandError> {
-        let result = output::RollResult { purpose: self.options.purpose, machine, outcome, elapsed, change };
+        let result = output::RollResult { options: self.options, machine, outcome, elapsed, change };
         output::print_result(self.session, self.dir.cluster(), &result)
     }
 

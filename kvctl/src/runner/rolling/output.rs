@@ -7,9 +7,9 @@ use std::time::Duration;
 use infra::topology::{ClusterName, NodeName};
 use serde::Serialize;
 
-use super::RollPurpose;
 use super::journal_file::UnfinishedRoll;
 use super::review::ChangeReview;
+use super::{RollOptions, RollPurpose};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::rolling::event::RollOutcome;
@@ -27,7 +27,9 @@ use crate::ui::{OutputMode, Tone, pluralize};
 const INDENTED_NEWLINE: &str = "\n         ";
 /// The hint for resuming an unfinished roll.
 pub(super) const RESUME_HINT: &str = "to continue: kvctl rolling-restart --resume";
+pub(super) const ABANDON_HINT: &str = "to try again: kvctl rolling-restart --abandon";
 pub(super) const REPEAT_HINT: &str = "run the same command again to continue";
+const WAIT_HINT: &str = "to wait for the lease, add --lock-timeout 10m";
 const UNCHANGED: &str = "nothing was changed";
 /// The unit refuses `systemctl stop`.
 const END_PATCH_HINT: &str = "to end its command, run there: systemctl kill kvstore-patch";
@@ -52,7 +54,7 @@ struct RollReport<'a> {
 
 /// How a run has ended.
 pub(super) struct RollResult<'a> {
-    pub(super) purpose: RollPurpose,
+    pub(super) options: &'a RollOptions,
     pub(super) machine: &'a RollMachine,
     pub(super) outcome: &'a RollOutcome,
     /// `None` if the check has rejected the change, so that the machine never ran.
@@ -109,7 +111,8 @@ pub(super) fn print_result(
     cluster: &ClusterName,
     result: &RollResult<'_>,
 ) -> Result<Exit, CommandError> {
-    let RollResult { purpose, machine, outcome, change, .. } = *result;
+    let RollResult { options, machine, outcome, change, .. } = *result;
+    let purpose = options.purpose;
     let journal = machine.journal();
     let exit = roll_exit_code(outcome, journal.is_untouched());
     let (verdict, tone) = verdict_label(exit, outcome);
@@ -120,7 +123,7 @@ pub(super) fn print_result(
         Some(why) if result.elapsed.is_none() => {
             ("REJECTED", [why, UNCHANGED].join("\n").replace('\n', INDENTED_NEWLINE))
         }
-        _ => (verdict, render_result(purpose, journal, machine.tally(), outcome, seconds)),
+        _ => (verdict, render_result(options, journal, machine.tally(), outcome, seconds)),
     };
     if purpose.is_part_of_up() {
         let message = match purpose {
@@ -153,15 +156,16 @@ pub(super) fn print_result(
 
 /// Returns the text that follows the verdict: what happened, how far the roll got, and what to do next.
 fn render_result(
-    purpose: RollPurpose,
+    options: &RollOptions,
     journal: &RollJournal,
     tally: &RollRunSummary,
     outcome: &RollOutcome,
     seconds: f64,
 ) -> String {
+    let purpose = options.purpose;
     let done = journal.done.len();
     let total = journal.done.len() + journal.left.len();
-    let resume_hint = purpose.resume_hint().to_owned();
+    let resume_hint = options.resume_hint().to_owned();
     let lines = match outcome {
         RollOutcome::Done => success_lines(purpose, &journal.done, tally, seconds),
         RollOutcome::Abandoned => {
@@ -170,7 +174,7 @@ fn render_result(
         }
         RollOutcome::Refused { reasons } => refusal_lines(purpose, reasons),
         RollOutcome::NoLease { why } if journal.is_untouched() && tally.is_contended => {
-            vec![why.clone(), format!("{UNCHANGED}; to wait for the lease, add --lock-timeout 10m")]
+            vec![why.clone(), format!("{UNCHANGED}; {WAIT_HINT}")]
         }
         RollOutcome::NoLease { why } if journal.is_untouched() => {
             [vec![why.clone()], silent_node_lines(tally), vec![UNCHANGED.to_owned()]].concat()
@@ -187,7 +191,11 @@ fn render_result(
             let progress = format!("{done} of {total} nodes are done; see: kvctl cluster status, kvctl logs");
             let hints =
                 if purpose == RollPurpose::NodeStart { start_hints(journal, tally) } else { patch_hints(journal) };
-            [vec![outcome.to_string(), progress], hints, vec![resume_hint]].concat()
+            let mut lines = [vec![outcome.to_string(), progress], hints, vec![resume_hint]].concat();
+            if tally.is_contended {
+                lines.push(WAIT_HINT.to_owned());
+            }
+            lines
         }
     };
 
@@ -387,7 +395,8 @@ mod tests {
         let slowest = Some((vec![name("a1")], RollGate::InSync, Duration::from_millis(2100)));
         let tally = RollRunSummary { slowest, ..RollRunSummary::default() };
         let exit = roll_exit_code(end, journal.is_untouched());
-        let text = render_result(RollPurpose::RollingRestart, &journal, &tally, end, 21.4);
+        let options = RollOptions::new(RollPurpose::RollingRestart, Vec::new());
+        let text = render_result(&options, &journal, &tally, end, 21.4);
         format!("{}  {text}\nexit {}", verdict_label(exit, end).0, exit as u8)
     }
 

@@ -35,11 +35,15 @@ pub(super) fn set_foreign_lease(local: &LocalTestCluster, seconds: u32) {
 
 /// Like [`set_foreign_lease`], for the nodes at these positions among the context's endpoints.
 pub(super) fn set_foreign_lease_on(local: &LocalTestCluster, nodes: &[usize], seconds: u32) {
+    set_lease(local, nodes, "another", seconds);
+}
+
+pub(super) fn set_lease(local: &LocalTestCluster, nodes: &[usize], id: &str, seconds: u32) {
     let (endpoints, ca_pem, token) = local.credentials();
     let endpoints = nodes.iter().map(|node| endpoints[*node].clone()).collect();
     let client = Client::new(&Config::new(endpoints, ca_pem, Some(token))).expect("a context that works");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let request = LeaseRequest { id: "another".to_owned(), holder: "ann, moving house".to_owned(), seconds };
+    let request = LeaseRequest { id: id.to_owned(), holder: "ann, moving house".to_owned(), seconds };
     runtime.block_on(async {
         for node in client.each_endpoint() {
             assert!(node.lease(&request).await.expect("it answers").granted);
@@ -54,8 +58,10 @@ fn refused_or_failed_roll_leaves_cluster_unchanged() {
     let lines = command_lines(&pids);
 
     set_foreign_lease(&local, 600);
-    let reported = local.exits(13, "rolling-restart");
-    assert!(reported.contains("ann, moving house"), "{reported}");
+    for line in ["rolling-restart", "node stop a1", "drill node-loss"] {
+        let reported = local.exits(13, line);
+        assert!(reported.contains("ann, moving house") && reported.contains("add --lock-timeout"), "{reported}");
+    }
     assert_eq!(local.pids(), pids, "nothing was done");
     set_foreign_lease(&local, 0);
 

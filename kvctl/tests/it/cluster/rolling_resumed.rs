@@ -5,12 +5,13 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde_json::Value;
 use testkit::wait::eventually;
 
 use super::local::LocalTestCluster;
+use super::lock::signal;
+use super::rolling_refused::{set_foreign_lease, set_lease};
 
 /// The stages of one node's restart, in order, each as the field and value that identify its event.
 const STAGES: [(&str, &str); 7] = [
@@ -87,6 +88,28 @@ fn roll_resumes_after_kill_at_each_stage() {
 }
 
 #[test]
+fn advice_ends_an_unfinished_roll_after_another_operator_has_taken_the_lease() {
+    let local = LocalTestCluster::started();
+    assert!(kill_roll_at_stage(&local, "rolling-restart", ("gate", "drain")));
+    let journal = std::fs::read(local.dir().join("roll.json")).expect("a journal");
+    let journal: Value = serde_json::from_slice(&journal).expect("a document");
+    // This stands for the minute in which the killed roll's lease expires.
+    set_lease(&local, &[0, 1, 2], journal["id"].as_str().expect("an id"), 0);
+    set_foreign_lease(&local, 600);
+
+    for (flag, label) in [("--resume", "to continue"), ("--abandon", "to try again")] {
+        let run = local.run(&format!("rolling-restart {flag}"));
+        let advice: Vec<&str> = run.exits(14).stdout.lines().skip(2).map(str::trim).collect();
+        let repeat = format!("{label}: kvctl rolling-restart {flag}");
+        assert_eq!(advice, [&repeat, "to wait for the lease, add --lock-timeout 10m"], "{run}");
+    }
+
+    set_foreign_lease(&local, 2);
+    assert!(local.exits(0, "rolling-restart --abandon --lock-timeout 10m").starts_with("ABANDONED"));
+    eventually("no node is left drained", || local.run("cluster status").exit == 0);
+}
+
+#[test]
 #[ignore = "deep: resume"]
 fn roll_times_out_on_unready_node_and_resumes() {
     let local = LocalTestCluster::started();
@@ -96,15 +119,14 @@ fn roll_times_out_on_unready_node_and_resumes() {
     let mut reported = stream_roll_events(&mut roll);
     assert!(reported.any(|event| event["gate"] == "restart"), "no node was restarted");
     let (node, pid) = local.pids().into_iter().find(|(node, pid)| before[node] != *pid).expect("the restarted one");
-    let pid = Pid::from_raw(i32::try_from(pid).expect("a pid"));
-    kill(pid, Signal::SIGSTOP).expect("it runs");
+    signal(pid, Signal::SIGSTOP);
     let end = reported.last().expect("an end");
     assert_eq!(roll.wait().expect("a child of this test").code(), Some(12), "{end}");
-    kill(pid, Signal::SIGCONT).expect("it runs");
+    signal(pid, Signal::SIGCONT);
 
     local.exits(0, "rolling-restart --resume --dwell 1s");
     let after = local.pids();
     assert!(before.iter().all(|(node, pid)| after[node] != *pid), "{before:?}, {after:?}");
-    assert_eq!(after[&node], u32::try_from(pid.as_raw()).expect("a pid"), "{node} was not restarted twice");
+    assert_eq!(after[&node], pid, "{node} was not restarted twice");
     local.exits(0, "cluster status");
 }
