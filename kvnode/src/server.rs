@@ -1,8 +1,15 @@
 //! Assembles a node, and orders its startup and shutdown.
 //!
-//! The startup order is signals, store, identity, credentials, ports, gossip, node, peer server. A port conflict or bad
-//! file is therefore reported before any peer sees this node. The API port opens last, once the node can serve
-//! requests. `stop` describes the shutdown, after which the store is flushed and closed.
+//! The startup has this order, so that a port conflict or a bad file is reported before any peer sees this node:
+//!
+//! 1. Install signal handlers, then open and lock the store, which can take minutes after a crash. Load or create the
+//!    node id, and store a new random id for this process's writes.
+//! 2. Read the credentials, bind all three ports, and record this start in the store.
+//! 3. Start gossip, the node and the peer server. Bootstrap a ring if asked to, unless the store was quarantined.
+//! 4. Learn from the peers' handshakes whether another process has this node id. Until then, serve no replica requests.
+//! 5. Open the API port once the id is confirmed and every partition has a quorum, or after 10 s.
+//!
+//! `stop` describes the shutdown.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,7 +1,15 @@
 //! Graceful shutdown, ordered so that no client request fails and no peer request goes unanswered.
 //!
-//! Each part stops before its dependencies: close the ports, drain clients, announce the departure through gossip,
-//! finish replying to peers, then close peer connections. The node stays in the ring; only an operator removes it.
+//! Each part stops before its dependencies:
+//!
+//! 1. Close the ports, but still serve connections that the kernel has already accepted.
+//! 2. Announce through gossip that the node is draining, so that peers prefer other replicas.
+//! 3. Give each client one more response. Close connections that are idle for 1 s, and all of them after
+//!    `--drain-timeout`.
+//! 4. Announce that the node has left, and wait for peers to get their replies and for the other tasks.
+//! 5. Save the end of the change feed, commit accepted writes and close the store.
+//!
+//! The node stays in the ring; only an operator removes it.
 
 use std::time::Duration;
 

@@ -4,6 +4,9 @@
 //! them (Groce et al., Swarm Testing, ISSTA 2012). Most seeds concentrate on a theme. At most one store is corrupted,
 //! and the clocks of one zone are wrong. One store is lost, or rarely two, which may need a forced recovery. A plan is
 //! plain data, so a test can also write one.
+//!
+//! A crash loses a random suffix of the engine's unsynced writes, and keeps, tears or loses the last entry of the
+//! write-ahead log. The simulated log is only a few entries long, so it is flushed often.
 
 use kvsim_daemon::Safeguard;
 use kvsim_world::disk::Fault;

@@ -27,41 +27,64 @@ use crate::stores::DurableStores;
 use crate::{clients, faults, health, operator, recovery, updates, watchers};
 
 /// A rule that a run can violate. Guarantees are numbered as in `docs/guarantees.md`.
+///
+/// The checks make these exceptions, which are limits of the product:
+///
+/// - Even a healthy cluster may report an unknown outcome if a request was delayed, reuses an idempotency key or has a
+///   wrong time. It may also do so for a conditional write without `Kv-Issued` whose ETag is more than 8 writes old.
+/// - For 70 s after all replicas of a key have crashed, a new write whose idempotency key has no issue time may be
+///   `forgotten`.
+/// - A key may lose a write if one of its replicas is corrupted and another is lost.
+/// - A forced recovery after two lost stores may lose writes. From then on, only `OneRing`, `UniqueEtags` and
+///   `Liveness` are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// Guarantees 1 and 6: an acknowledged write is synced in two zones, and every later quorum holds it.
+    /// Guarantees 1 and 6: an acknowledged write or update is synced in two zones. In every later epoch, each quorum
+    /// of the key holds every write that was acknowledged, read, watched or chosen by vote.
     Durable,
-    /// Guarantees 2 and 8: operations are linearizable, and a key's versions increase.
+    /// Guarantees 2 and 8: each key's history, including its updates, has a legal order. No value expires early, and
+    /// with correct clocks none is served or matched more than 1.5 s late. An update gets a higher version than every
+    /// result of its key that arrived before it was sent.
     Linearizable,
-    /// Guarantee 3: a deleted value never comes back.
+    /// Guarantee 3: once a tombstone is dropped anywhere, no replica stores or serves an older value, or holds a
+    /// proposal of one. A removed node may finish an old write, but must not serve it if it returns.
     Deleted,
-    /// An ETag never names two values of a key.
+    /// An ETag never names two values of a key, on any disk or in a cluster that replaces this one.
     UniqueEtags,
-    /// Guarantee 4: all adopted epochs form one chain.
+    /// Guarantee 4: all epochs that any node has stored form one chain.
     OneRing,
-    /// Guarantee 5: a write that is reported as not applied is never applied.
+    /// Guarantee 5: a 503 is `not_applied`, and a write that is reported as not applied is never seen.
     HonestErrors,
     /// Guarantees 2 and 5: all attempts of a request that are decided have the same result.
     AtMostOnce,
-    /// While at most one node is faulty, every request through another one is decided within a bound.
+    /// Guarantee 9: while only one node is faulty, every request through another node is decided within 1 s. If the
+    /// fault is in the disk, so is every request through that node.
     Prompt,
-    /// Guarantee 7: watchers converge on the stored values, and never get an older value after a newer one.
+    /// Guarantee 7: a watcher never gets a value after a newer one, and its view ends up equal to what reads return. A
+    /// watcher of one key gets no put twice in a row.
     Watchers,
-    /// The cluster recovers when the faults end.
+    /// After the faults the ring becomes stable, replicas converge, repair and GC finish, and every key can be read
+    /// and written.
     Liveness,
-    /// Every new write succeeds soon after the faults end.
+    /// Within 25 s after the last fault, new writes succeed at the first attempt: every kind, with every form of
+    /// idempotency key, and on busy keys too. There is no deadline after a corruption or two lost stores, because those
+    /// faults do not end with the plan.
     Recovery,
-    /// The cluster serves requests while one node is paused or dead.
+    /// A listing and a read succeed while one node is paused. While one is dead, a write with `consistency=all` is
+    /// refused and does not hold up the next one.
     Availability,
-    /// The health verdict is HEALTHY when all is well, and only then. Readiness follows the results of requests.
+    /// No node reports HEALTHY while another is down, full, rebuilding or failing its requests. All do once the faults
+    /// have ended, unless a fault did lasting damage. Readiness follows the results of requests.
     Health,
-    /// Nothing but deletes is stored below the hard floor, and a node with a filled disk still works.
+    /// Nothing but deletes is stored below the hard floor. On a full disk, a node can still restart, read, delete and
+    /// reclaim space.
     DiskSpace,
-    /// The stored and reported numbers of records and tombstones are exact.
+    /// Each durable batch leaves exact counts of records and tombstones. After the faults every node reports them, even
+    /// if its stored counts were falsified.
     Counts,
-    /// After expiry and GC, no store holds a row of a dead key.
+    /// After at most three GC runs, no node stores anything for a deleted or expired key.
     Garbage,
-    /// No task panics, and no node stops without a reason.
+    /// No task panics, and no node stops except for a fault that was injected into its disk or store.
     NoCrash,
 }
 
