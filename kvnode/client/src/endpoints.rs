@@ -209,7 +209,11 @@ impl EndpointTable {
         let sample = latency.min(MAX_HEDGE_DELAY);
         self.latency = ((window - 1) * self.latency + sample) / window;
 
-        // A new ring epoch may have added or removed nodes.
+        self.record_epoch(epoch);
+    }
+
+    /// Schedules an early refresh if the epoch is new, because it may have added or removed nodes.
+    pub(super) fn record_epoch(&mut self, epoch: u64) {
         if epoch > self.epoch {
             self.epoch = epoch;
             self.needs_early_refresh = true;

@@ -98,6 +98,10 @@ impl Watching {
         Box::pin(async move {
             loop {
                 while let Some(text) = take_event(&mut self.buffer) {
+                    if let Some(epoch) = announced_epoch(&text) {
+                        self.client.table().record_epoch(epoch);
+                    }
+
                     let (id, event) = parse(&text);
                     // A new stream resumes from the last id that was seen.
                     if id.is_some() {
@@ -244,6 +248,11 @@ impl Watching {
 fn take_event(buffer: &mut BytesMut) -> Option<String> {
     let end = buffer.windows(2).position(|pair| pair == b"\n\n")?;
     Some(String::from_utf8_lossy(&buffer.split_to(end + 2)).into_owned())
+}
+
+/// Returns the epoch in the comment with which a node announces a new ring.
+fn announced_epoch(text: &str) -> Option<u64> {
+    text.strip_prefix(": epoch ")?.trim_end().parse().ok()
 }
 
 /// Parses the id and the content of an event. The content is `None` for an unknown event type.

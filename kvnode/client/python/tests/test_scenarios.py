@@ -320,3 +320,18 @@ def test_paused_and_replaced_nodes_are_left(start: Start, cluster: Cluster, key:
         cluster.replace(index)
     assert agent("increment", key) == "4" and agent("check") == "ok"
     eventually(lambda: agent("watched", key) == only_watching("watched", key) == "4")
+
+
+@deep
+def test_quiet_watchers_follow_quickly_replaced_nodes(start: Start, cluster: Cluster, key: str) -> None:
+    # One of them has no failure to learn from until the last of the old nodes is gone.
+    watchers = [start(KVCTL_ENDPOINT=endpoint) for endpoint in cluster.endpoints]
+    assert all(watcher("watch", key) == "ok" for watcher in watchers)
+    # A client first reads the list of nodes after a second, and then only every 15 s.
+    time.sleep(3)
+
+    for index in range(3):
+        cluster.replace(index)
+
+    assert start(KVCTL_ENDPOINT=",".join(cluster.endpoints))("increment", key) == "1"
+    eventually(lambda: all(watcher("watched", key) == "1" for watcher in watchers))

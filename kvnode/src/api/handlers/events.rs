@@ -294,6 +294,8 @@ fn render_notice(notice: WatchNotice, has_type: bool) -> [Bytes; 2] {
         // A line that starts with a colon is a comment, which serves as a heartbeat.
         WatchNotice::Quiet(None) => Bytes::from_static(b":\n\n"),
         WatchNotice::Quiet(Some(cursor)) => format!(":\nid: {}\n\n", cursor::encode(&cursor)).into(),
+        // Clients that do not know this comment take it for a heartbeat.
+        WatchNotice::RingChanged(epoch) => format!(": epoch {}\n\n", epoch.0).into(),
         WatchNotice::Changed { change, cursor } => return change_chunks(change, cursor.as_deref(), has_type),
     };
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use protocol::id::EpochNumber;
 use protocol::id::NodeName;
 use protocol::key::Key;
 use protocol::record::Value;
@@ -59,6 +60,9 @@ pub enum WatchNotice {
     Complete,
     /// Nothing happened, and the client can resume from here.
     Quiet(Option<Arc<WatchCursor>>),
+    /// The node has adopted this epoch. A client that only watches gets no other response that would tell it so.
+    #[doc(hidden)]
+    RingChanged(EpochNumber),
 }
 
 /// The stream of a watch. When it ends, the client should reconnect to another node.

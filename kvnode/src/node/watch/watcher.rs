@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream;
+use protocol::id::EpochNumber;
 use protocol::key::Key;
 use protocol::watch::WatchCursor;
 use protocol::watch::scopes::WatchScope;
@@ -65,6 +66,8 @@ struct Watcher {
     /// Whether the client's last cursor is older than the changes that it has received.
     owes_cursor: bool,
     cursors: CursorPacer,
+    /// The ring's epoch at the start of the watch, or at its last [`WatchNotice::RingChanged`].
+    announced_epoch: EpochNumber,
     /// Set for a watch of one key.
     key_view: Option<KeyView>,
     /// Set if such a watch follows only the key's replicas.
@@ -113,6 +116,7 @@ pub(in crate::node) async fn watch(
     }
 
     let expired_since = expiry_reporting_start(hub, &start);
+    let announced_epoch = hub.replica.epoch_number();
     let hub = Arc::clone(hub);
     let mut watcher = Watcher {
         hub,
@@ -122,6 +126,7 @@ pub(in crate::node) async fn watch(
         pending_step: None,
         owes_cursor: true,
         cursors: CursorPacer::default(),
+        announced_epoch,
         key_view,
         key_feeds: None,
     };
@@ -253,6 +258,12 @@ impl Watcher {
             if self.subscription.is_closed.load(Ordering::Relaxed) {
                 // A cursor that the rate limit has withheld is still sent. The next call then ends the stream.
                 return self.cursors.flush().map(|cursor| WatchNotice::Quiet(Some(cursor)));
+            }
+
+            let epoch = self.hub.replica.epoch_number();
+            if epoch != self.announced_epoch {
+                self.announced_epoch = epoch;
+                return Some(WatchNotice::RingChanged(epoch));
             }
 
             let step = self.pending_step.take().unwrap_or_else(|| self.subscription.update(Viewer::step));
@@ -425,7 +436,7 @@ impl Watcher {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use futures_util::StreamExt as _;
+    use futures_util::{FutureExt as _, StreamExt as _};
     use protocol::ring::samples::{epoch, node};
 
     use super::*;
@@ -448,5 +459,23 @@ mod tests {
             let notice = open(WatchStart::Cursor(cursor)).await.expect("a watch").next().await;
             assert_eq!(matches!(notice, Some(WatchNotice::Reset)), is_reset, "{age} s");
         }
+    }
+
+    #[tokio::test]
+    async fn idle_watcher_is_told_of_a_new_epoch_once() {
+        let groups = crate::node::tests::start_alone().await;
+        let first = epoch(1, vec![node(1, "a")]);
+        let second = protocol::ring::tombstone_gc::announce(&first, 1).expect("a later horizon");
+        groups.replica.install(first);
+        let account = crate::admission::NodeCapacity::new(1 << 30, 0).open_account();
+        let query = WatchQuery { prefix: Bytes::new(), end: Bytes::new(), start: WatchStart::Now };
+        let mut notices = watch(&groups.watch, query, account).await.expect("a watch");
+        assert!(!matches!(notices.next().await, Some(WatchNotice::RingChanged(_))));
+
+        groups.replica.install(second);
+
+        let notice = notices.next().await;
+        assert!(matches!(notice, Some(WatchNotice::RingChanged(EpochNumber(2)))), "{notice:?}");
+        assert!(!matches!(notices.next().now_or_never(), Some(Some(WatchNotice::RingChanged(_)))));
     }
 }

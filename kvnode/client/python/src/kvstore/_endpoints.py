@@ -80,6 +80,10 @@ class Endpoints:
         self._responsive.add(endpoint)
         # It rises quickly, because a new client of an overloaded cluster has few samples.
         self._latency += (min(seconds, MAX_HEDGE_SECONDS) - self._latency) / (2 if seconds > self._latency else 8)
+        self.record_epoch(epoch)
+
+    def record_epoch(self, epoch: str) -> None:
+        """A new epoch of the ring may have added or removed nodes."""
         if epoch.isdecimal() and int(epoch) > self._epoch:
             self._epoch, self._is_outdated = int(epoch), True
 

@@ -19,6 +19,8 @@ from ._keys import Entry, entry_of_item, key_of
 SILENCE_SECONDS = 25.0
 # How often an idle watch checks whether other calls have found its node silent.
 CHECK_SECONDS = 1.0
+# The comment with which a node announces a new ring.
+EPOCH_COMMENT = b": epoch "
 
 log = logging.getLogger("kvstore")
 
@@ -109,6 +111,8 @@ class EventStream:
         *events, exchange.body = exchange.body.split(b"\n\n")
         with parsing():
             for event in events:
+                if event.startswith(EPOCH_COMMENT):
+                    self._caller.endpoints.record_epoch(event.removeprefix(EPOCH_COMMENT).decode())
                 self.view.apply(bytes(event))
         endpoint, heard_at = exchange.endpoint, exchange.last_progress
         if exchange.is_done:
