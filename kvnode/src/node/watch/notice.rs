@@ -60,7 +60,7 @@ pub enum WatchNotice {
     Complete,
     /// Nothing happened, and the client can resume from here.
     Quiet(Option<Arc<WatchCursor>>),
-    /// The node has adopted this epoch. A client that only watches gets no other response that would tell it so.
+    /// The node has adopted this epoch. A client that only watches gets no other response that would show this.
     #[doc(hidden)]
     RingChanged(EpochNumber),
 }
