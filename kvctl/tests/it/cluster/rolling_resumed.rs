@@ -90,7 +90,8 @@ fn roll_resumes_after_kill_at_each_stage() {
 #[test]
 fn advice_ends_an_unfinished_roll_after_another_operator_has_taken_the_lease() {
     let local = LocalTestCluster::started();
-    assert!(kill_roll_at_stage(&local, "rolling-restart", ("gate", "drain")));
+    // The drain still lies ahead, so that even a late kill finds all nodes running.
+    assert!(kill_roll_at_stage(&local, "rolling-restart", ("event", "taken")));
     let journal = std::fs::read(local.dir().join("roll.json")).expect("a journal");
     let journal: Value = serde_json::from_slice(&journal).expect("a document");
     // This stands for the minute in which the killed roll's lease expires.
