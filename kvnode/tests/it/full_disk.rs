@@ -59,10 +59,32 @@ impl SmallDisk {
         space.blocks_available() * space.fragment_size()
     }
 
+    fn reserve_bytes(&self) -> u64 {
+        self.path("data/reserve").metadata().expect("a file").len()
+    }
+
+    /// Runs `work`, and returns the smallest size of the reserve that was seen meanwhile.
+    async fn smallest_reserve_during(&self, work: impl Future<Output = ()>) -> u64 {
+        let mut smallest_bytes = u64::MAX;
+        let mut work = std::pin::pin!(work);
+        loop {
+            smallest_bytes = smallest_bytes.min(self.reserve_bytes());
+            tokio::select! {
+                () = &mut work => return smallest_bytes,
+                () = clock::sleep(Duration::from_millis(1)) => {}
+            }
+        }
+    }
+
     fn leave_free(&self, free_bytes: u64) -> File {
         let filler = OpenOptions::new().create(true).append(true).open(self.path("filler")).expect("created");
-        let length = filler.metadata().expect("a file").len() + self.free_bytes().saturating_sub(free_bytes);
-        nix::fcntl::posix_fallocate(&filler, 0, length.max(1).try_into().expect("small")).expect("it fits");
+        let length = filler.metadata().expect("a file").len();
+        let excess_bytes = self.free_bytes().saturating_sub(free_bytes);
+        // A compaction may have taken the last block already.
+        if excess_bytes > 0 {
+            nix::fcntl::posix_fallocate(&filler, 0, (length + excess_bytes).try_into().expect("small"))
+                .expect("it fits");
+        }
         filler
     }
 
@@ -128,6 +150,19 @@ async fn write_until_refused(storage: &Storage, bytes: usize) -> (usize, WriteEr
         match write(storage, written, value(written, bytes)).await {
             Ok(()) => written += 1,
             Err(error) => return (written, error),
+        }
+    }
+}
+
+async fn delete_until_refused(storage: &Storage) {
+    for round in 0..usize::MAX {
+        let long_key = |number: usize| Key::parse(incompressible_bytes(100 * round + number, 1000)).expect("a key");
+        let deletes = (0..100).map(|number| (PARTITION, long_key(number), tombstone())).collect();
+        let (sender, receiver) = oneshot::channel();
+        storage.write_many(deletes, move |outcome| drop(sender.send(outcome)));
+        if let Err(refusal) = receiver.await.expect("a completion") {
+            assert!(round > 30 && refusal == WriteError::BelowFloor, "{refusal} in round {round}");
+            break;
         }
     }
 }
@@ -203,22 +238,41 @@ async fn filled_disk_still_starts_reads_deletes_and_reclaims() {
 }
 
 #[tokio::test]
+async fn reads_give_none_of_the_reserve_to_a_program_that_keeps_writing() {
+    // Just more than one table of the log holds, so that the restart finds a flush of many steps.
+    const KEYS: usize = 270;
+    const SMALL_VALUE_BYTES: usize = 8000;
+    for (disk, config) in disks(400) {
+        let storage = Storage::open(config.clone()).expect("opens");
+        for number in 0..KEYS {
+            write(&storage, number, value(number, SMALL_VALUE_BYTES)).await.expect("written");
+        }
+        disk.fill();
+        storage.close();
+        disk.fill();
+        let storage = Storage::open(config).expect("opens on a full disk");
+
+        let reserve_bytes = disk.reserve_bytes();
+        for number in 0..KEYS {
+            disk.fill();
+            assert_holds(&storage, number, value(number, SMALL_VALUE_BYTES)).await;
+            assert_eq!(disk.reserve_bytes(), reserve_bytes, "after reading key {number}");
+        }
+    }
+}
+
+#[tokio::test]
 #[ignore = "deep: storage"]
 async fn deletes_leave_enough_of_the_reserve_to_start_and_read() {
     for (disk, config) in disks(400) {
         let storage = Storage::open(config.clone()).expect("opens");
         await_write(&storage, 0, VALUE_BYTES).await;
         disk.fill();
-        for round in 0..usize::MAX {
-            let long_key = |number: usize| Key::parse(incompressible_bytes(100 * round + number, 1000)).expect("a key");
-            let deletes = (0..100).map(|number| (PARTITION, long_key(number), tombstone())).collect();
-            let (sender, receiver) = oneshot::channel();
-            storage.write_many(deletes, move |outcome| drop(sender.send(outcome)));
-            if let Err(refusal) = receiver.await.expect("a completion") {
-                assert!(round > 30 && refusal == WriteError::BelowFloor, "{refusal} in round {round}");
-                break;
-            }
-        }
+
+        // fjall's worker runs out of space meanwhile, so the engine is reopened.
+        let smallest_bytes = disk.smallest_reserve_during(delete_until_refused(&storage)).await;
+        assert!(smallest_bytes > 0, "another program could have taken the whole reserve");
+
         let storage = restart_on_full_disk(&disk, &storage, &config);
         assert_holds(&storage, 0, value(0, VALUE_BYTES)).await;
         disk.free();
@@ -237,7 +291,7 @@ async fn reclaim_without_room_fails_and_restores_the_reserve() {
         disk.fill();
         let outcome = reclaim(&storage).await;
         assert!(outcome.as_ref().is_err_and(|reason| reason.contains("no room")), "{outcome:?}");
-        assert!(disk.path("data/reserve").metadata().expect("a file").len() > 3 << 20);
+        assert!(disk.reserve_bytes() > 3 << 20);
         assert_holds(&storage, 0, value(0, VALUE_BYTES)).await;
         assert_eq!(write(&storage, written - 1, tombstone()).await, Ok(()));
     }

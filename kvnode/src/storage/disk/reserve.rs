@@ -54,6 +54,8 @@ pub(in crate::storage) struct DiskReserve {
     held: AtomicU64,
     /// The loans of reserved space. Locked while the reserve file changes.
     loans: Mutex<Loans>,
+    #[cfg(test)]
+    pub(in crate::storage) fake_free_bytes: Mutex<Option<u64>>,
 }
 
 #[derive(Default)]
@@ -92,7 +94,7 @@ impl DiskReserve {
         // The store's size is not known yet; `fit_to` corrects the target once it is open.
         let target_for_empty_store = target_bytes(0, disk_bytes);
         let target = held.max(target_for_empty_store).into();
-        Self { directory: Some(directory.to_owned()), target, held: held.into(), loans: Mutex::default() }
+        Self { directory: Some(directory.to_owned()), target, held: held.into(), ..Self::default() }
     }
 
     pub(in crate::storage) fn target(&self) -> u64 {
@@ -149,7 +151,7 @@ impl DiskReserve {
         loan: &mut Option<ReserveLoan>,
         has_unsynced_rows: bool,
     ) -> bool {
-        let loan_bytes = MAX_FLUSH_LOAN_BYTES.min(self.target() / MIN_LOANS_PER_RESERVE);
+        let loan_bytes = self.flush_loan_bytes();
         let (free, held) = self.free_and_held();
         // Some bytes are withheld for the next start and for reclaiming space.
         let required_bytes = self.withheld_bytes() + MIN_SPARE_LOANS * loan_bytes;
@@ -157,14 +159,22 @@ impl DiskReserve {
         if is_reserve_spent && !has_unsynced_rows {
             return false;
         }
-        let has_ample_space = !is_reserve_spent && free >= AMPLE_FREE_LOANS * loan_bytes;
-        if has_ample_space {
+        if !is_reserve_spent && self.has_ample_space() {
             return true;
         }
 
         *loan = Some(self.borrow(loan_bytes));
         // Another program may take the released space at once. The step runs if at least half of it is left.
         self.free_bytes() >= loan_bytes / 2
+    }
+
+    /// Whether so much is free that a step of a flush needs no loan.
+    pub(in crate::storage) fn has_ample_space(&self) -> bool {
+        self.free_bytes() >= AMPLE_FREE_LOANS * self.flush_loan_bytes()
+    }
+
+    fn flush_loan_bytes(&self) -> u64 {
+        MAX_FLUSH_LOAN_BYTES.min(self.target() / MIN_LOANS_PER_RESERVE)
     }
 
     /// Whether the log may still grow for deletes. It continues after flushes have stopped.
@@ -189,6 +199,10 @@ impl DiskReserve {
 
     /// The bytes that this process can write now; the maximum if that is unknown.
     fn free_bytes(&self) -> u64 {
+        #[cfg(test)]
+        if let Some(bytes) = *self.fake_free_bytes.lock() {
+            return bytes;
+        }
         let Some(Ok(space)) = self.directory.as_deref().map(statvfs) else { return u64::MAX };
         let mut blocks = space.blocks_available();
         if nix::unistd::geteuid().is_root() {

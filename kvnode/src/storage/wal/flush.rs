@@ -1,12 +1,15 @@
 //! Moves the frozen table to the engine, in order and in small steps, and then writes the mark.
 //!
 //! A thread of its own does this. A writer that needs the frozen half runs the same steps, which holds it back while
-//! the flush lags. On a full disk the flush borrows from the reserve. When that is spent, the table stays in memory and
-//! its entries in the log, and the flush is retried a second or more later. An engine that ran out of space is
-//! reopened. The flush also waits while files of the store are lost, because the engine may fail without them.
+//! the flush lags. The flush waits while files of the store are lost, because the engine may fail without them.
 //!
 //! The thread works as late as it can, and in step with the writers. It then never holds a core for long, and it can
 //! skip the rows that have been rewritten in the active half meanwhile, because a replay restores those.
+//!
+//! On a full disk the flush borrows from the reserve, and the program that filled the disk may take every loan. So the
+//! thread rests, and each batch runs a share of the steps and returns its loan: a node that only reads lends nothing.
+//! When the reserve is spent, the table stays in memory and its entries in the log, and the flush is retried a second or
+//! more later. An engine that ran out of space is reopened.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -32,6 +35,12 @@ const SYNC_BYTES: usize = 2 << 20;
 /// Bytes of the table in one step, which takes a fraction of a millisecond.
 const STEP_BYTES: usize = 8 << 10;
 const RETRY_EVERY: Duration = Duration::from_secs(1);
+/// Reopening the engine borrows the reserve's size divided by this, which is more than a segment of sled.
+const REOPENS_PER_RESERVE: u64 = 4;
+/// On a full disk, a batch flushes this many times its own size, so that the flush gains on the writers.
+const SHARE_PER_BATCH_BYTE: usize = 2;
+/// The least that a batch flushes there. Even the smallest takes a page of the log.
+const MIN_SHARE_BYTES: usize = 4 * STEP_BYTES;
 /// The fill level at which one half of the log is full.
 const FULL_LEVEL: u64 = 1_000_000;
 /// The level of the active half at which the flush should end. The remainder absorbs a slow sync.
@@ -56,7 +65,7 @@ pub(super) struct FlushProgress {
     mark: u64,
     pauses: u64,
     /// The loan from the disk reserve, while the flush uses it.
-    loan: Option<ReserveLoan>,
+    pub(super) loan: Option<ReserveLoan>,
     /// Whether this attempt has reopened the engine already.
     has_reopened: bool,
     /// The engine's size after the last sync outside a flush.
@@ -78,13 +87,17 @@ pub(super) struct FlushStatus {
     pub(super) stalled_at: Option<Instant>,
     /// Whether the engine could not be reopened since the flush stalled on a full disk.
     is_down: bool,
+    /// Whether the thread has left the flush to the writers.
+    is_thread_resting: bool,
 }
 
 impl Wal {
     /// Resumes a flush that has waited long enough for space. Returns whether the engine is down meanwhile.
     pub(in crate::storage) fn retry_if_due(&self) -> bool {
         let mut signal = self.signal.lock();
-        if signal.stalled_at.take_if(|at| at.elapsed() >= RETRY_EVERY).is_some() {
+        let has_stall_ended = signal.stalled_at.take_if(|at| at.elapsed() >= RETRY_EVERY).is_some();
+        if has_stall_ended || (signal.is_thread_resting && self.guard.reserve.has_ample_space()) {
+            signal.is_thread_resting = false;
             self.changed.notify_all();
         }
         signal.is_down
@@ -101,15 +114,50 @@ impl Wal {
 
     /// Runs one step of the flush. [`Error::Full`] means that it has stalled, for space or for lost files.
     pub(super) fn flush_step(&self) -> Result<(), Error> {
+        self.run_step(&mut self.flush.lock())
+    }
+
+    /// Runs a step for the thread, or lets it rest on a full disk. An engine that is down, or that has unsynced rows in
+    /// its buffers, cannot wait for a writer.
+    fn step_or_rest(&self) -> Result<(), Error> {
         let mut progress = self.flush.lock();
         self.check_open()?;
+        if progress.unsynced_bytes > 0 || self.is_engine_down() || !self.is_flush_left_to_writers() {
+            return self.run_step(&mut progress);
+        }
+        progress.loan = None;
+        self.signal.lock().is_thread_resting = true;
+        Ok(())
+    }
+
+    /// Whether a table waits for a flush that may have to borrow space.
+    pub(super) fn is_flush_left_to_writers(&self) -> bool {
+        self.tables.read().frozen.is_some() && !self.guard.reserve.has_ample_space()
+    }
+
+    /// Runs a batch's share of the flush on a full disk, and returns the loan.
+    fn flush_share(&self, batch_bytes: usize) -> Result<(), Error> {
+        let mut progress = self.flush.lock();
+        let share_bytes = MIN_SHARE_BYTES.max(SHARE_PER_BATCH_BYTE * batch_bytes);
+        for _ in 0..share_bytes.div_ceil(STEP_BYTES) {
+            self.run_step(&mut progress)?;
+            while progress.unsynced_bytes > 0 {
+                self.run_step(&mut progress)?;
+            }
+        }
+        progress.loan = None;
+        Ok(())
+    }
+
+    fn run_step(&self, progress: &mut FlushProgress) -> Result<(), Error> {
+        self.check_open()?;
         let Some(table) = self.tables.read().frozen.clone() else { return Ok(()) };
-        let FlushStatus { stalled_at, is_down } = *self.signal.lock();
+        let FlushStatus { stalled_at, is_down, .. } = *self.signal.lock();
         if stalled_at.is_some() {
             return Err(Error::Full);
         }
 
-        let mut outcome = self.attempt_step(&mut progress, &table, is_down);
+        let mut outcome = self.attempt_step(progress, &table, is_down);
 
         // The engine may have failed only because files are lost, so the error waits until they are back.
         if matches!(outcome, Err(Error::Failed { .. } | Error::Damaged { .. })) && self.guard.files.detect_loss() {
@@ -280,7 +328,10 @@ impl Wal {
     fn reopen_engine(&self, progress: &mut FlushProgress) -> Result<(), Error> {
         self.check_may_reopen()?;
 
-        let _loan = self.guard.reserve.borrow(self.guard.reserve.target());
+        // Another program may take the loan, so only an engine that did not open with less gets the whole reserve.
+        let reserve = &self.guard.reserve;
+        let loan_bytes = if self.is_engine_down() { reserve.target() } else { reserve.target() / REOPENS_PER_RESERVE };
+        let _loan = reserve.borrow(loan_bytes);
         // Reopening may lose unsynced rows, so the flush starts over.
         let mark = progress.mark;
         *progress = FlushProgress { pauses: progress.pauses, has_reopened: true, ..FlushProgress::new(mark) };
@@ -339,10 +390,14 @@ impl Wal {
     }
 
     /// Makes a large batch wait until the flush can end before the active half is full. Many short waits replace one
-    /// long stall of all writes at the next switch.
+    /// long stall of all writes at the next switch. On a full disk, every batch runs its share instead.
+    ///
+    /// A step records its error, and the caller's next check reports it.
     pub(super) fn keep_pace_with_flush(&self, batch_bytes: usize) {
+        if self.is_flush_left_to_writers() {
+            return drop(self.flush_share(batch_bytes));
+        }
         let lags = || self.level_at_end_of_flush(self.position.load(Ordering::Relaxed)) > Some(FULL_LEVEL);
-        // A step records its error, and the caller's next check reports it.
         while batch_bytes >= PACED_BATCH_BYTES && lags() && self.flush_step().is_ok() {}
     }
 
@@ -365,7 +420,8 @@ impl Wal {
     }
 
     fn has_work(&self, signal: &FlushStatus) -> bool {
-        self.ended.get().is_some() || (signal.stalled_at.is_none() && self.tables.read().frozen.is_some())
+        let waits_for_space = signal.stalled_at.is_some() || signal.is_thread_resting;
+        self.ended.get().is_some() || (!waits_for_space && self.tables.read().frozen.is_some())
     }
 }
 
@@ -395,7 +451,7 @@ impl Worker for Flusher {
             clock::pause_thread(FLUSH_PAUSE);
             return true;
         }
-        match wal.flush_step() {
+        match wal.step_or_rest() {
             // A full disk only stalls the flush, so the thread keeps running and waits for the retry.
             Ok(()) | Err(Error::Full) => true,
             Err(Error::Closed) => false,

@@ -251,6 +251,11 @@ impl Wal {
             return Ok(());
         }
 
+        // A switch would wait for the rest of the flush, which takes seconds on a full disk.
+        if self.is_flush_left_to_writers() && self.may_overrun(files, table_bytes) {
+            return Ok(());
+        }
+
         match self.switch_halves(files) {
             // The other half cannot be freed now. The active one may exceed its size temporarily, so that deletes still
             // work on a full disk.
@@ -414,8 +419,9 @@ impl Store for Arc<Wal> {
     /// Closes the store without emptying the log; see [`Wal::empty`].
     fn close(&self) {
         self.end(Error::Closed);
-        let _flush = self.flush.lock();
+        let mut progress = self.flush.lock();
         self.engine.close();
+        progress.loan = None;
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::storage::DiskFloor;
+use crate::storage::disk::reserve::DiskReserve;
 use crate::storage::engine::memory::MemoryStore;
 use crate::storage::integrity::tally::Tally;
 
@@ -46,6 +47,18 @@ impl WalHarness {
         let (engine, directory) = (MemoryStore::new(), tempfile::tempdir().expect("a directory"));
         let wal = open(&engine, directory.path(), limits).expect("opens");
         Self { engine, directory, limits, wal, model: BTreeMap::new() }
+    }
+
+    /// A log on a disk that is below its floor. Its reserve has 8 MiB.
+    fn below_floor(limits: WalLimits) -> Self {
+        let rig = Self::new(limits);
+        let directory = rig.directory.path();
+        let floor = DiskFloor { percent: u8::MAX, most_bytes: u64::MAX };
+        let mut guard = DiskGuard::new(Some(directory.to_owned()), floor);
+        guard.reserve = Arc::new(DiskReserve::open(directory, true, 40 << 20));
+        guard.reserve.refill(0);
+        let wal = Wal::open(Arc::new(rig.engine.clone()), directory, limits, guard.into()).expect("opens");
+        Self { wal: Arc::new(wal), ..rig }
     }
 
     /// Commits a value of this length; 0 removes the row.
@@ -250,6 +263,29 @@ fn large_batches_share_a_lagging_flush_instead_of_stalling_at_the_switch() {
     assert!(rig.engine.row_count() > 30);
     rig.restart().expect("opens");
     rig.check();
+}
+
+#[test]
+fn batches_on_a_full_disk_share_the_flush_and_keep_no_loan() {
+    const HALF_BYTES: u64 = 1 << 20;
+    // The disk fills when the active half is empty, partly used or full. Each half has 85 rows of one step.
+    for (rows_before, length) in [85, 120, 170].into_iter().flat_map(|rows| [0, 9000, 50_000].map(|it| (rows, it))) {
+        let mut rig = WalHarness::below_floor(WalLimits { half_bytes: HALF_BYTES, table_bytes: 4 << 20 });
+        (0..rows_before).for_each(|row| rig.commit(row, 9000).expect("committed"));
+        *rig.wal.guard.reserve.fake_free_bytes.lock() = Some(1 << 20);
+
+        let case = format!("{rows_before} rows, then {length} bytes each");
+        for row in (171..=255).cycle().take(300) {
+            let syncs_before = rig.engine.syncs();
+            rig.wal.make_room(length).and_then(|()| rig.commit(row, length)).expect("committed");
+            let syncs = rig.engine.syncs() - syncs_before;
+            assert!(syncs <= 15, "{case}: a batch waited for {syncs} syncs");
+            assert!(rig.wal.flush.lock().loan.is_none(), "{case}: a batch kept its loan");
+            assert!(rig.wal.position.load(Ordering::Relaxed) < 3 * HALF_BYTES / 2, "{case}: the flush fell behind");
+        }
+        rig.restart().expect("opens");
+        rig.check();
+    }
 }
 
 #[test]
