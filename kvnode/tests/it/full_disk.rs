@@ -76,6 +76,16 @@ impl SmallDisk {
         }
     }
 
+    async fn await_idle_engine(&self) {
+        eventually("an idle engine", WAIT_TIMEOUT, async || {
+            let before = self.free_bytes();
+            clock::sleep(Duration::from_secs(3)).await;
+            let change = self.free_bytes().abs_diff(before);
+            (change < 1 << 16).then_some(()).ok_or_else(|| format!("the free space changed by {change} bytes"))
+        })
+        .await;
+    }
+
     fn leave_free(&self, free_bytes: u64) -> File {
         let filler = OpenOptions::new().create(true).append(true).open(self.path("filler")).expect("created");
         let length = filler.metadata().expect("a file").len();
@@ -288,6 +298,8 @@ async fn reclaim_without_room_fails_and_restores_the_reserve() {
     for (disk, config) in disks(40) {
         let storage = Storage::open(config).expect("opens");
         let (written, _) = write_until_refused(&storage, VALUE_BYTES).await;
+        // A compaction would take the space that is lent to the copy.
+        disk.await_idle_engine().await;
         disk.fill();
         let outcome = reclaim(&storage).await;
         assert!(outcome.as_ref().is_err_and(|reason| reason.contains("no room")), "{outcome:?}");
@@ -342,13 +354,7 @@ async fn disk_that_is_full_of_expired_values_frees_itself() {
             put(number, Some(Duration::from_secs(1))).await.expect("there is room");
         }
         // A compaction would take or return space while the disk is being filled.
-        eventually("an idle engine", WAIT_TIMEOUT, async || {
-            let before = disk.free_bytes();
-            clock::sleep(Duration::from_secs(3)).await;
-            let change = disk.free_bytes().abs_diff(before);
-            (change < 1 << 16).then_some(()).ok_or_else(|| format!("the free space changed by {change} bytes"))
-        })
-        .await;
+        disk.await_idle_engine().await;
         // The floor is 30 MiB.
         disk.leave_free(20 << 20);
         for number in 100..130 {

@@ -269,8 +269,10 @@ impl Wal {
         if self.guard.files.is_lost() {
             return files.position.max(table_bytes) < MAX_HALF_BYTES_WITHOUT_FILES;
         }
+        let is_starting_on_full_disk = self.guard.is_full() && files.number < self.replayed + STARTUP_ENTRIES;
+        // The disk need not be full any more: a stalled flush notices free space only at its next attempt.
         let has_room = || files.position.max(table_bytes) < MAX_HALF_BYTES && self.guard.reserve.has_room_for_deletes();
-        self.guard.is_full() && (files.number < self.replayed + STARTUP_ENTRIES || has_room())
+        is_starting_on_full_disk || has_room()
     }
 
     fn half_bytes(&self, files: &WalFiles) -> u64 {

@@ -10,6 +10,8 @@ use crate::storage::integrity::tally::Tally;
 
 const PAGE: usize = entry::PAGE_BYTES;
 const SMALL: WalLimits = WalLimits { half_bytes: 4 * PAGE as u64, table_bytes: 1 << 20 };
+/// Every disk is below this floor, and below half of it.
+const UNREACHABLE_FLOOR: DiskFloor = DiskFloor { percent: u8::MAX, most_bytes: u64::MAX };
 
 impl Wal {
     pub(in crate::storage) fn engine(&self) -> &dyn Store {
@@ -49,11 +51,10 @@ impl WalHarness {
         Self { engine, directory, limits, wal, model: BTreeMap::new() }
     }
 
-    /// A log on a disk that is below its floor. Its reserve has 8 MiB.
-    fn below_floor(limits: WalLimits) -> Self {
+    /// A log with a reserve of 8 MiB.
+    fn with_reserve(limits: WalLimits, floor: DiskFloor) -> Self {
         let rig = Self::new(limits);
         let directory = rig.directory.path();
-        let floor = DiskFloor { percent: u8::MAX, most_bytes: u64::MAX };
         let mut guard = DiskGuard::new(Some(directory.to_owned()), floor);
         guard.reserve = Arc::new(DiskReserve::open(directory, true, 40 << 20));
         guard.reserve.refill(0);
@@ -187,6 +188,20 @@ fn a_full_engine_holds_writers_back_and_loses_no_row() {
 }
 
 #[test]
+fn reserve_lets_deletes_pass_a_stalled_flush_on_either_side_of_the_floor() {
+    for floor in [UNREACHABLE_FLOOR, DiskFloor::NONE] {
+        let mut rig = WalHarness::with_reserve(SMALL, floor);
+        (0..100).for_each(|row| rig.commit(row, 10).expect("committed"));
+        rig.engine.fill(true);
+
+        (0..50).for_each(|row| assert_eq!(rig.commit(row, 0), Ok(()), "row {row} with {floor:?}"));
+        assert!(rig.wal.signal.lock().stalled_at.is_some());
+        rig.restart().expect("opens");
+        rig.check();
+    }
+}
+
+#[test]
 fn a_failed_sync_of_log_or_engine_is_final() {
     for is_log in [true, false] {
         let mut rig = WalHarness::new(SMALL);
@@ -270,7 +285,8 @@ fn batches_on_a_full_disk_share_the_flush_and_keep_no_loan() {
     const HALF_BYTES: u64 = 1 << 20;
     // The disk fills when the active half is empty, partly used or full. Each half has 85 rows of one step.
     for (rows_before, length) in [85, 120, 170].into_iter().flat_map(|rows| [0, 9000, 50_000].map(|it| (rows, it))) {
-        let mut rig = WalHarness::below_floor(WalLimits { half_bytes: HALF_BYTES, table_bytes: 4 << 20 });
+        let limits = WalLimits { half_bytes: HALF_BYTES, table_bytes: 4 << 20 };
+        let mut rig = WalHarness::with_reserve(limits, UNREACHABLE_FLOOR);
         (0..rows_before).for_each(|row| rig.commit(row, 9000).expect("committed"));
         *rig.wal.guard.reserve.fake_free_bytes.lock() = Some(1 << 20);
 
