@@ -1,6 +1,6 @@
 //! The messages, bytes and syncs of one operation in clusters of different sizes, and the bytes that cross zones.
 //!
-//! Background traffic and hedges can only add messages, so the cheapest of many repetitions is an operation's own cost.
+//! Background work and hedges can only add to a count, so the cheapest of many repetitions is an operation's own cost.
 
 use kvsim_world::net::{self, Quality};
 
@@ -10,7 +10,9 @@ use crate::plan::node_name;
 use crate::run::sleep_millis;
 use crate::scale::cluster::{ClusterSize, LargeCluster};
 
-const REPETITIONS: u64 = 100;
+/// Syncs are read from every node's metrics, which is too slow to do for each request.
+const ROUNDS: u64 = 10;
+const REQUESTS_PER_ROUND: u64 = 10;
 
 #[derive(Debug, Clone, Copy)]
 struct OperationCost {
@@ -51,18 +53,23 @@ async fn cost(cluster: &LargeCluster, node: usize, request: &SimRequest) -> Oper
     for _ in 0..10 {
         send(cluster, node, request).await;
     }
-    let syncs_before = total(cluster, &["kvnode_log_syncs_total"]).await;
+
     let (mut messages, mut bytes) = (u64::MAX, u64::MAX);
-    for _ in 0..REPETITIONS {
-        net::take_traffic();
-        send(cluster, node, request).await;
-        // The last replica of a write replies after the client has its response.
-        sleep_millis(if request.line.starts_with("GET") { 0 } else { 10 }).await;
-        let traffic = net::take_traffic();
-        (messages, bytes) = (messages, bytes).min((traffic.packets, traffic.bytes));
+    let mut syncs_in_round = u64::MAX;
+    for _ in 0..ROUNDS {
+        let syncs_before = total(cluster, &["kvnode_log_syncs_total"]).await;
+        for _ in 0..REQUESTS_PER_ROUND {
+            net::take_traffic();
+            send(cluster, node, request).await;
+            // The last replica of a write replies after the client has its response.
+            sleep_millis(if request.line.starts_with("GET") { 0 } else { 10 }).await;
+            let traffic = net::take_traffic();
+            (messages, bytes) = (messages, bytes).min((traffic.packets, traffic.bytes));
+        }
+        let syncs_after = total(cluster, &["kvnode_log_syncs_total"]).await;
+        syncs_in_round = syncs_in_round.min(syncs_after - syncs_before);
     }
-    let syncs = total(cluster, &["kvnode_log_syncs_total"]).await - syncs_before;
-    OperationCost { messages, bytes, syncs: (syncs + REPETITIONS / 2) / REPETITIONS }
+    OperationCost { messages, bytes, syncs: syncs_in_round.div_ceil(REQUESTS_PER_ROUND) }
 }
 
 fn put(bytes: usize) -> SimRequest {
