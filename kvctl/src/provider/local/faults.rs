@@ -59,15 +59,7 @@ impl LocalRollDriver {
 
     /// Resumes a paused node, or starts a killed one, which has no process.
     async fn repair_one(&self, node: &NodeName) -> Result<(), ActionError> {
-        match process::find_for_node(self.dir(), node) {
-            Some(record) => {
-                let resumed = record.signal(Signal::SIGCONT);
-                resumed
-                    .map(drop)
-                    .map_err(|error| ActionError::because(&format!("cannot send a signal to {node}"), &error))?;
-            }
-            None => self.start_as_saved(node).await?,
-        }
+        self.start_or_resume(node).await?;
         self.broken.lock().remove(node);
         Ok(())
     }

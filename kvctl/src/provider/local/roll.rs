@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use infra::topology::{NodeName, Topology, TopologyNode};
 use kvnode_runtime::clock;
+use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 
 use super::artifacts;
@@ -239,8 +240,11 @@ impl LocalRollDriver {
         removed.map_err(|error| ActionError::because(&format!("cannot record the stop of {name}"), &error))
     }
 
-    async fn start_unless_running(&self, name: &NodeName) -> Result<(), ActionError> {
-        if process::find_for_node(&self.dir, name).is_some() { Ok(()) } else { self.start_as_saved(name).await }
+    /// Starts a node that has no process, and resumes a paused one. SIGCONT is harmless to a running process.
+    pub(super) async fn start_or_resume(&self, name: &NodeName) -> Result<(), ActionError> {
+        let Some(record) = process::find_for_node(&self.dir, name) else { return self.start_as_saved(name).await };
+        let resumed = record.signal(Signal::SIGCONT);
+        resumed.map(drop).map_err(|error| ActionError::because(&format!("cannot send a signal to {name}"), &error))
     }
 
     fn check_change(&self, change: &RollChange, canary: &NodeName) -> Result<(), ActionError> {
@@ -265,7 +269,7 @@ impl LocalRollDriver {
         Ok((node, self.command_for(node, start_config)))
     }
 
-    pub(super) async fn start_as_saved(&self, name: &NodeName) -> Result<(), ActionError> {
+    async fn start_as_saved(&self, name: &NodeName) -> Result<(), ActionError> {
         let (node, launch) = self.saved_launch(name)?;
         self.start(node, launch).await
     }
@@ -382,7 +386,7 @@ impl RollDriver for LocalRollDriver {
             RollAction::Restart { node, side } => self.restart(self.find(node)?, *side).await,
             RollAction::Probe { through } => self.nodes.probe(through).await,
             RollAction::Stop { node } => self.stop_node(&self.find(node)?.name).await,
-            RollAction::Start { node } => self.start_unless_running(&self.find(node)?.name).await,
+            RollAction::Start { node } => self.start_or_resume(&self.find(node)?.name).await,
             RollAction::ConfirmPatch { node } => Err(ActionError::cannot_patch(node)),
         }
     }
