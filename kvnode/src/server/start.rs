@@ -26,6 +26,7 @@ use crate::credentials::LoadedCredentials;
 use crate::gossip::keyring::Keyring;
 use crate::gossip::saved_peers;
 use crate::metrics::Metrics;
+use crate::node::adoption;
 use crate::node::gossip::{self, GossipHandle};
 use crate::node::identity::{self, StoredIdentity};
 use crate::node::node::{Node, NodeParts};
@@ -217,6 +218,13 @@ fn on_peer_event(gossip: &GossipHandle, replaced: &Mutex<HashMap<NodeId, NodeId>
 }
 
 fn start_gossip(inputs: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle, Error> {
+    // Gossip starts at once on another thread, and every cluster admits a node that names no cluster of its own.
+    // The epoch follows once the ring is installed, and that change makes gossip announce the node to all members.
+    let facts = MemberFacts { cluster: adoption::stored_cluster(&inputs.storage)?, ..MemberFacts::default() };
+    if let Some(cluster) = facts.cluster {
+        inputs.local.set_cluster(cluster);
+    }
+
     let config = inputs.config;
     // Gossip contacts the seeds that are IP addresses. Each DNS name gets a task that keeps resolving it.
     let (addresses, names): (Vec<_>, Vec<_>) =
@@ -224,7 +232,7 @@ fn start_gossip(inputs: &NodeStart<'_>, peers: &PeerPool) -> Result<GossipHandle
     let seed_warnings = Arc::new(SeedWarnings::new(&config.join));
     let setup = gossip::GossipSetup {
         config: membership::config::MembershipConfig::default(),
-        local: local_member(config, inputs.stored_identity)?,
+        local: local_member(config, inputs.stored_identity, facts)?,
         remembered: load_gossip_state(&inputs.storage)?,
         seeds: addresses.iter().filter_map(|text| ContactAddress::new(text)).collect(),
         keyring: Arc::unwrap_or_clone(inputs.trust.keyring()),
@@ -250,7 +258,7 @@ fn tokio_socket(socket: std::io::Result<UdpSocket>, config: &Config) -> Result<t
     tokio::net::UdpSocket::from_std(socket).map_err(failed)
 }
 
-fn local_member(config: &Config, stored_identity: StoredIdentity) -> Result<Member, Error> {
+fn local_member(config: &Config, stored_identity: StoredIdentity, facts: MemberFacts) -> Result<Member, Error> {
     let addresses = &config.addresses;
     Ok(Member {
         id: stored_identity.node,
@@ -263,7 +271,7 @@ fn local_member(config: &Config, stored_identity: StoredIdentity) -> Result<Memb
         },
         incarnation: Incarnation::default(),
         release: env!("CARGO_PKG_VERSION").parse().map_err(Error::Release)?,
-        facts: MemberFacts::default(),
+        facts,
         load: 0,
     })
 }

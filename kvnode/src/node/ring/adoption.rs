@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::id::NodeId;
+use protocol::id::{ClusterId, NodeId};
 use protocol::membership::member::State;
 use protocol::ring::DecodeError;
 use protocol::ring::epoch::{EpochKind, RingEpoch};
@@ -59,6 +59,11 @@ pub(in crate::node) fn load(state: &Arc<RingState>) -> Result<(), LoadError> {
         install(state, ring);
     }
     Ok(())
+}
+
+/// Returns the cluster of the stored ring, for gossip's first packet, which may leave before [`load`] has run.
+pub(crate) fn stored_cluster(storage: &Storage) -> Result<Option<ClusterId>, LoadError> {
+    Ok(read_stored_epoch(storage)?.map(|ring| ring.cluster()))
 }
 
 /// Reads the last adopted epoch from the store.
