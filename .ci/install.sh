@@ -8,7 +8,8 @@ tools=$PWD/target/tools
 # Each program with its package.
 wanted=(cc:gcc make:make git:git curl:curl debootstrap:debootstrap systemd-nspawn:systemd-container ip:iproute2
     mkfs.ext4:e2fsprogs losetup:mount unshare:util-linux openssl:openssl ssh:openssh-client strip:binutils
-    faketime:faketime nft:nftables haproxy:haproxy setpriv:util-linux shellcheck:shellcheck jq:jq setfacl:acl)
+    faketime:faketime nft:nftables haproxy:haproxy setpriv:util-linux shellcheck:shellcheck jq:jq setfacl:acl
+    xz:xz-utils)
 if [ "${1:-}" = deep ]; then
     wanted+=(nginx:nginx prometheus:prometheus node:nodejs npm:npm go:golang-go java:default-jdk-headless qemu-aarch64:qemu-user c++:g++
         chromium:chromium buildah:buildah)

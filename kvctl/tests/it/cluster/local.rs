@@ -30,6 +30,13 @@ impl LocalTestCluster {
         Self { home: TestHome::new(), ports: free_ports(), name: "local" }
     }
 
+    /// Like [`Self::new`], for a cluster of another name.
+    pub(crate) fn named(name: &'static str) -> Self {
+        let mut local = Self::new();
+        local.name = name;
+        local
+    }
+
     /// Starts a three-node cluster.
     pub(crate) fn started() -> Self {
         let local = Self::new();

@@ -41,6 +41,7 @@ mod runbooks;
 mod screens;
 mod signals;
 mod state;
+mod stored_releases;
 mod target;
 mod terraform_state;
 mod token_expiry;
