@@ -13,7 +13,7 @@
 #   churn       sessions, locks and rate limits through a GC cycle       ~4   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
 #   walks       kvctl's advice after random faults: locally, on hosts, in AWS 12 kvctl/src/{cluster,rolling,runner}
-#   upgrade     from 0.7.0 and back; the tests and clients since 0.3.0   25   kvnode, kvctl/src/data, wire and stored formats
+#   upgrade     from 0.8.0 and back; its own tests and clients           10   kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the long emulator tests        30   infra/src/provider/aws
 #   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/cluster/aws, infra/src/provider/aws
 #   terraform   Terraform's engine: up, down, adoption, interruptions   ~33   terraform, infra/src/terraform
@@ -27,7 +27,7 @@
 #   machines    user data on machines; hosts are added and replaced     ~27  infra/src/user_data, playbooks, kvctl/src/provider/hosts
 #   hosts       patches, awkward hosts, Debian 13, other Ansible versions ~30 playbooks, kvctl/src/provider/hosts
 #   whole-aws   a cluster's life on machines behind the emulated AWS     43   terraform/nodes, kvctl/src/provider/aws
-#   takeover    a cluster that 0.7.0 created in the emulated AWS        ~12   terraform, kvctl/src/cluster/aws
+#   takeover    a cluster that 0.8.0 created in the emulated AWS        ~12   terraform, kvctl/src/cluster/aws
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
@@ -121,15 +121,11 @@ run() {
         # First, because the previous release reuses the dependencies.
         build_programs
         previous=$(sh .ci/previous.sh)
-        older=$(for version in 0.6.0 0.5.0 0.4.0 0.3.0; do sh .ci/previous.sh $version || exit; done)
-        [ -n "$previous" ] && [ -n "$older" ] || return 0
-        older_kvctls=$(echo "$older" | sed 's,$,/kvctl,' | paste -s -d :)
-        for version in "${previous##*/}" $(echo "$older" | sed 's,.*/,,'); do
-            sh .ci/released-tests.sh $version
-            KVSTORE_PREVIOUS=${previous%/*}/$version sh .ci/python.sh tests/test_upgrade.py
-        done
+        [ -n "$previous" ] || return 0
+        sh .ci/previous-tests.sh
+        KVSTORE_PREVIOUS=$previous sh .ci/python.sh tests/test_upgrade.py
         KVSTORE_PREVIOUS=$previous KVNODE=$previous/kvnode sh .ci/python.sh tests/test_upgrade.py
-        export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" KVSTORE_OLDER_KVCTL="$older_kvctls" NEXTEST_TEST_THREADS=1
+        export KVSTORE_DEEP=1 KVSTORE_PREVIOUS_KVNODE="$previous/kvnode" NEXTEST_TEST_THREADS=1
         ;;
     takeover)
         cargo test --workspace --locked --test machine --no-run

@@ -51,7 +51,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # `upgrade` and `takeover` build earlier releases from the history.
+          # `upgrade` and `takeover` build the last release from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare

@@ -5,7 +5,7 @@
 name: kvstore
 
 x-container: &container
-  image: ${KVSTORE_IMAGE:-kvnode:0.8.0}
+  image: ${KVSTORE_IMAGE:-kvnode:0.9.0}
   # The file .env turns pulling off for the default image, which no registry has.
   pull_policy: ${KVSTORE_PULL_POLICY:-missing}
   read_only: true
@@ -40,7 +40,6 @@ x-credentials: &credentials
   <<: *container
   network_mode: none
   environment:
-    # A variable instead of a flag, so that the image of 0.5.0 still runs.
     KVNODE_CLIENT_DIR: /var/lib/kvnode-client
 
 x-admin: &admin

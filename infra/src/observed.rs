@@ -135,9 +135,3 @@ impl ObservedCluster {
         hex::encode(hash.finalize())
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ObservedCluster as Observed, ObservedResource as Found, ResourceStatus as Condition, UnreadableKinds as Unseen,
-};

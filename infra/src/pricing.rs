@@ -27,7 +27,6 @@ const PUBLIC_ADDRESS_HOURLY: f64 = 0.005;
 /// USD a month for each GiB of gp3, including the baseline of 3000 IOPS and 125 MB/s.
 const GP3_GIB_MONTH: f64 = 0.08;
 /// USD a month for each GiB in S3 Standard.
-#[doc(hidden)]
 pub const S3_GIB_MONTH: f64 = 0.023;
 /// USD a month for a secret in Secrets Manager.
 const SECRET_MONTHLY: f64 = 0.40;
@@ -94,7 +93,6 @@ pub fn estimate<'a>(region: &str, resources: impl Iterator<Item = &'a DesiredRes
 }
 
 /// The existing resources of a cluster that cost money.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct RunningCost {
     pub counts: BTreeMap<Kind, usize>,
@@ -102,7 +100,6 @@ pub struct RunningCost {
 }
 
 /// Estimates what a cluster costs as it is now. Returns `None` if all that exists is free.
-#[doc(hidden)]
 #[must_use]
 pub fn estimate_running<'a>(region: &str, existing: impl Iterator<Item = &'a Spec> + Clone) -> Option<RunningCost> {
     let billed = existing.filter(|spec| {
@@ -134,7 +131,6 @@ fn estimate_specs<'a>(region: &str, specs: impl Iterator<Item = &'a Spec>) -> Co
 }
 
 /// Returns the USD a month for what `down` keeps: `gib` of data volumes, and `secrets` in Secrets Manager.
-#[doc(hidden)]
 #[must_use]
 pub fn monthly_cost_of_kept(gib: u32, secrets: u32) -> f64 {
     f64::from(gib) * GP3_GIB_MONTH + f64::from(secrets) * SECRET_MONTHLY
@@ -157,7 +153,6 @@ pub fn describe_nat_savings(resources: &[DesiredResource]) -> Option<String> {
 }
 
 /// Describes the cost of each option that is in use: `nat: none`, backups and alerts.
-#[doc(hidden)]
 #[must_use]
 pub fn describe_option_costs(resources: &[DesiredResource]) -> Vec<String> {
     let mut lines = Vec::new();
@@ -234,10 +229,6 @@ fn price(spec: &Spec) -> Price {
         _ => Price::Free,
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{CostEstimate as Estimate, describe_nat_savings as without_nat};
 
 #[cfg(test)]
 mod tests {

@@ -212,7 +212,8 @@ fn improve_error(error: clap::Error, arguments: &[OsString]) -> clap::Error {
 }
 
 /// Returns the complete grammar. It is built on first use, because most commands print no advice.
-pub(crate) fn grammar() -> &'static clap::Command {
+#[must_use]
+pub fn grammar() -> &'static clap::Command {
     static GRAMMAR: std::sync::OnceLock<clap::Command> = std::sync::OnceLock::new();
     GRAMMAR.get_or_init(|| {
         let mut command = Cli::command();
@@ -220,10 +221,6 @@ pub(crate) fn grammar() -> &'static clap::Command {
         command
     })
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::GlobalArgs as Global;
 
 #[cfg(test)]
 mod tests {

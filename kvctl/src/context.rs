@@ -27,7 +27,6 @@ const DESELECTED_FILE: &str = ".deselected";
 pub const REMOTE: &str = "remote";
 
 /// The platform that a cluster runs on.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Provider {
     /// Processes on this machine.
@@ -135,11 +134,9 @@ pub struct Contexts {
     pub others: Vec<String>,
     /// The context that was current when it was deleted, until another is selected.
     #[serde(skip)]
-    #[doc(hidden)]
     pub deselected: Option<String>,
     /// The names of the local clusters and the clusters on hosts that have a state directory.
     #[serde(skip)]
-    #[doc(hidden)]
     pub directories: Vec<(String, Provider)>,
 }
 
@@ -271,10 +268,6 @@ fn add_creation_hints(error: CommandError) -> CommandError {
         .hint("create a cluster: kvctl cluster up")
         .hint("or connect to an existing one: kvctl context add NAME --endpoint URL --ca-file FILE --token-file FILE")
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{AwsEngine as Engine, AwsLocation as AwsPlace, ClusterContext as Context};
 
 #[cfg(test)]
 mod tests {

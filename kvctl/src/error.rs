@@ -183,8 +183,7 @@ fn hints_for(outcome: Outcome, hint: Option<&str>) -> [Option<&str>; 2] {
     match outcome {
         Outcome::NotApplied => [Some("the operation was not applied"), hint],
         Outcome::Unknown if hint.is_some_and(|hint| hint.contains(UNKNOWN_OUTCOME_ADVICE)) => [None, hint],
-        // Nodes up to 0.7.0 advise a read, after which a retry can apply the write twice.
-        Outcome::Unknown => [Some(UNKNOWN_OUTCOME_ADVICE), hint.filter(|hint| !hint.contains("read the key"))],
+        Outcome::Unknown => [Some(UNKNOWN_OUTCOME_ADVICE), hint],
     }
 }
 
@@ -233,12 +232,11 @@ mod tests {
     #[test]
     fn unknown_outcome_is_explained_once_whatever_the_node_says() {
         let extended = format!("{UNKNOWN_OUTCOME_ADVICE}; use a UUID");
-        let released = "the write may or may not have been applied; read the key before you retry";
-        for hint in [None, Some(UNKNOWN_OUTCOME_ADVICE), Some(&extended), Some(released), Some("use a UUID")] {
+        for hint in [None, Some(UNKNOWN_OUTCOME_ADVICE), Some(&extended), Some("use a UUID")] {
             let text: String = hints_for(Outcome::Unknown, hint).into_iter().flatten().collect();
 
             assert_eq!(text.matches("been applied").count(), 1, "{text}");
-            assert!(text.contains(UNKNOWN_OUTCOME_ADVICE) && !text.contains("read the key"), "{text}");
+            assert!(text.contains(UNKNOWN_OUTCOME_ADVICE), "{text}");
             assert_eq!(text.contains("UUID"), hint.is_some_and(|hint| hint.contains("UUID")), "{text}");
         }
     }

@@ -156,18 +156,6 @@ impl Interruption {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-impl Interruption {
-    pub fn leave(&self, advice: &'static str) {
-        self.set_abort_hint(advice);
-    }
-
-    pub fn asked(&self) -> bool {
-        self.is_requested()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;

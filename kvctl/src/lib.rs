@@ -10,7 +10,6 @@ pub mod bench;
 pub mod cli;
 mod cluster;
 pub mod commands;
-mod compat;
 pub mod context;
 mod data;
 pub mod drill;
@@ -19,6 +18,7 @@ pub mod exit_code;
 mod interruption;
 mod invocation;
 mod platform;
+mod proc_files;
 pub mod provider;
 pub mod rolling;
 mod routes;
@@ -62,11 +62,3 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     data::job::signals::raise_deferred();
     code
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::settings::endpoint as reach;
-
-// Names of release 0.4.0.
-#[doc(hidden)]
-pub use self::settings::endpoint;

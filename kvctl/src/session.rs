@@ -42,8 +42,8 @@ pub struct Session {
 }
 
 impl Session {
-    pub(crate) fn with_grammar(grammar: Grammar, settings: Settings) -> Self {
-        let ui = Ui::with_grammar(grammar, &settings);
+    pub(crate) fn new(grammar: Grammar, settings: Settings) -> Self {
+        let ui = Ui::new(grammar, &settings);
         let interruption = ui.interruption.clone();
         Self {
             ui,
@@ -240,37 +240,4 @@ fn read_secret_file(context: &ClusterContext, path: &Path) -> Result<Vec<u8>, Co
         };
         CommandError::new(Exit::Credentials, format!("{} is missing", path.display())).hint(remedy)
     })
-}
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-impl Session {
-    pub fn machine(&self) -> bool {
-        self.is_machine_readable()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::settings::Environment;
-    use crate::settings::GlobalArgs;
-
-    #[test]
-    fn cluster_name_prefers_argument_then_context_then_default() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let session = |context: Option<&str>| {
-            let global = GlobalArgs {
-                state_dir: Some(dir.path().join("state")),
-                context: context.map(str::to_owned),
-                ..GlobalArgs::default()
-            };
-            Session::new(Settings::resolve(&global, &Environment::default()).expect("resolved"))
-        };
-        let name = |context, named| session(context).cluster_name(named).map(|name| name.to_string()).ok();
-        assert_eq!(name(None, None).as_deref(), Some("local"));
-        assert_eq!(name(Some("dev"), None).as_deref(), Some("dev"));
-        assert_eq!(name(Some("dev"), Some("prod")).as_deref(), Some("prod"));
-        assert_eq!(name(None, Some("No")), None);
-    }
 }

@@ -2,7 +2,6 @@
 //!
 //! Only this module reads settings from the environment. It touches no file; writers create missing directories.
 
-#[doc(hidden)]
 pub mod endpoint;
 pub(crate) mod output;
 
@@ -57,7 +56,6 @@ pub struct GlobalArgs {
     pub quiet: bool,
     /// On a terminal, list every resource, finding and step, as in a pipe
     #[arg(short, long, global = true, hide_short_help = true)]
-    #[doc(hidden)]
     pub verbose: bool,
     /// Colour: auto (honours NO_COLOR), always or never
     #[arg(long, global = true, value_enum, value_name = "WHEN", default_value_t, hide_possible_values = true)]
@@ -128,7 +126,6 @@ pub struct AwsSettings {
     /// `KVCTL_AWS_HASTE`: the factor by which tests speed up waits. Always 1 unless `loopback_only` is set.
     pub haste: f64,
     /// `KVCTL_TERRAFORM_AWS_PROVIDER`: the version of Terraform's AWS provider, if not the embedded one.
-    #[doc(hidden)]
     pub terraform_provider: Option<String>,
 }
 
@@ -198,7 +195,6 @@ pub struct Environment {
     /// `AWS_ENDPOINT_URL`.
     pub aws_endpoint: Option<String>,
     /// `KVCTL_TERRAFORM_AWS_PROVIDER`.
-    #[doc(hidden)]
     pub terraform_provider: Option<String>,
     /// `KVCTL_TERRAFORM`.
     pub terraform: Option<PathBuf>,
@@ -404,10 +400,6 @@ fn default_state_dir(environment: &Environment) -> Option<PathBuf> {
     let data = data.or_else(|| Some(environment.home.as_ref()?.join(".local/share")))?;
     Some(data.join("kvctl"))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::GlobalArgs as Global;
 
 #[cfg(test)]
 mod tests {

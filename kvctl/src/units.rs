@@ -14,26 +14,14 @@ pub fn parse_duration_arg(text: &str) -> Result<Duration, String> {
     times::parse_duration(text).ok_or_else(|| format!("{text:?} is not a duration such as 500ms, 6s or 2m"))
 }
 
-/// Reads a size in bytes: a whole number with B, KiB or MiB.
+/// Reads a size in bytes: a whole number with B, KiB, MiB or GiB.
 ///
 /// # Errors
 /// The text is not a size. The message gives examples.
 pub fn parse_size_arg(text: &str) -> Result<usize, String> {
-    let expected = || format!("{text:?} is not a size such as 100B, 1KiB or 1MiB");
-    let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len()));
-    let number: usize = number.parse().map_err(|_| expected())?;
-    let factor = match unit {
-        "B" => 1,
-        "KiB" => 1024,
-        "MiB" => 1024 * 1024,
-        _ => return Err(expected()),
-    };
-    number.checked_mul(factor).ok_or_else(expected)
+    let bytes = config::units::parse_bytes(text)?;
+    usize::try_from(bytes).map_err(|_| format!("{text} is too large"))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{parse_duration_arg as duration, parse_size_arg as size};
 
 #[cfg(test)]
 mod tests {

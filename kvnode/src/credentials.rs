@@ -346,10 +346,6 @@ pub fn new_gossip_key() -> String {
     format!("{}\n", base64::engine::general_purpose::STANDARD.encode(key))
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{CredentialPaths as Files, LoadedCredentials as Loaded, warn_before_expiry as remind};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -258,7 +258,8 @@ async fn run_with_store(
 
     let access = access_policy(config, &loaded);
     let api_tls = Arc::new(ArcSwap::from_pointee(start::api_tls(&loaded.pem)?));
-    let api = Api::new(node.clone(), access.clone(), start::api_limits(config), node.metrics(), rand::random());
+    let limits = start::api_limits(config);
+    let api = Api::new(node.clone(), node.capacity(), access.clone(), limits, node.metrics(), rand::random());
     running.core.spawn("token expiry", access.clone().warn_of_expiry());
     running.core.spawn("past requests", record_request_history(node.metrics()));
 

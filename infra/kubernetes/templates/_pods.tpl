@@ -119,9 +119,8 @@ template:
   command: [kvctl, __helm-hook, {{ last . }}]
   args:
     - {{ include "kvstore.argument" (toJson $release) }}
-    {{- if include "kvstore.hasReconciler" $root }}
+    {{- /* The image of 0.8.0 needs it. */}}
     - --with-reconciler
-    {{- end }}
 {{- end }}
 
 {{/* Takes (list $ COMPONENTS). Jobs call the Kubernetes API and S3, whose addresses the chart cannot know. */}}

@@ -4,11 +4,6 @@
 {{ .Values.fullnameOverride | default .Release.Name }}
 {{- end }}
 
-{{/* Not empty unless the image is that of 0.4.0, which has no reconciler and labels no pods. */}}
-{{- define "kvstore.hasReconciler" -}}
-{{ if not (regexMatch `^v?0\.4\b` (toString .Values.image.tag)) }}true{{ end }}
-{{- end }}
-
 {{- define "kvstore.releaseSelector" -}}
 app.kubernetes.io/name: kvstore
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -17,7 +12,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{/* A parent chart may have several stores in its release. */}}
 {{- define "kvstore.storeSelector" -}}
 {{ include "kvstore.releaseSelector" . }}
-{{- if and (not .Chart.IsRoot) (include "kvstore.hasReconciler" .) }}
+{{- if not .Chart.IsRoot }}
 kvstore/cluster: {{ include "kvstore.name" . | quote }}
 {{- end }}
 {{- end }}

@@ -1,5 +1,4 @@
 {{- /* It has the hooks' input but is no hook, so Argo CD also notices a value that changes nothing else. */}}
-{{- if include "kvstore.hasReconciler" . }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -24,4 +23,3 @@ spec:
       serviceAccountName: {{ include "kvstore.name" . }}-rollout
       containers:
         {{- include "kvstore.hookContainer" (list . "reconciler") | nindent 8 }}
-{{- end }}

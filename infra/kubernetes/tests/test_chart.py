@@ -190,10 +190,6 @@ class ChartTest(unittest.TestCase):
         tokens = json.loads(pod_templates(values)["kv-reconciler"]["spec"]["containers"][0]["args"][0])["tokens"]
         self.assertEqual({key: it["graceSeconds"] for key, it in tokens.items()}, {"admin": 0, "own": 86400, "leak": 0})
 
-    def test_the_image_of_0_4_0_gets_no_reconciler(self) -> None:
-        for tag, expected in {"0.4.0": False, "v0.4.0-aws": False, "0.40.0": True}.items():
-            self.assertEqual("--with-reconciler" in str(render(f"image: {{tag: {tag}}}")), expected)
-
     def test_a_dependency_only_warns_of_a_name_that_may_be_taken(self) -> None:
         store: Object = {"zones": ["a", "b", "c"]}
         helper = '{{ define "shop.fullname" }}{{ .Values.fullnameOverride | default .Release.Name }}{{ end }}'

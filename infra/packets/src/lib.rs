@@ -114,7 +114,3 @@ impl PacketBlock {
 pub fn all_addresses() -> Vec<IpNet> {
     vec![IpNet::V4(ipnet::Ipv4Net::default()), IpNet::V6(ipnet::Ipv6Net::default())]
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{PacketBlock as Block, all_addresses as everywhere};

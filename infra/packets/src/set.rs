@@ -111,7 +111,6 @@ impl PacketSet {
     }
 
     /// Returns the packets that differ from one of the set at most in their source address and port, as under NAT.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_any_sender(&self) -> Self {
         let mut diagram = Diagram::new();

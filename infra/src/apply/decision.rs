@@ -302,13 +302,5 @@ fn poll_interval(waited: Duration) -> Duration {
     (waited / 4).clamp(Duration::from_millis(200), Duration::from_secs(5))
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    DeleteDecision as Going, LookupCause as Cause, LookupDecision as Search, OperationKind as Doing,
-    ReadyDecision as Becoming, RetryDecision as Next, RetryHistory as Tried, decide_after_failure as after_failure,
-    decide_after_lookup as after_search, decide_deletion as while_going, decide_readiness as while_becoming,
-};
-
 #[cfg(test)]
 mod tests;

@@ -20,15 +20,5 @@ pub use drive::{ApplyClock, ApplyOptions, apply_plan};
 pub use event::{ApplyEvent, ApplyEventKind, EventStep, StepVerb};
 pub use limits::ApplyLimits;
 pub use machine::{ApplyMachine, ApplyOutcome, CloudOperation, InvalidPlan, OperationResult, StepCommand, StepFailure};
-#[doc(hidden)]
 pub use reason::BALANCERS_FORBIDDEN;
 pub use reason::StepFailureReason;
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ApplyClock as Clock, ApplyEvent as Event, ApplyEventKind as News, ApplyLimits as Limits, ApplyMachine as Machine,
-    ApplyOptions as Options, ApplyOutcome as Outcome, CloudOperation as Operation, EventStep as Subject,
-    InvalidPlan as NotApplicable, OperationResult as Answer, StepCommand as Command, StepFailureReason as Reason,
-    StepVerb as Verb, apply_plan as drive,
-};

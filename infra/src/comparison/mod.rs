@@ -218,12 +218,3 @@ pub fn compare(
     }
     comparison
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ComparisonOutcome as Outcome, ComparisonSide as Side, DifferenceKind as Way, EngineComparison as Comparison,
-    EngineDifference as Difference, ResourceGraph as Graph, ResourceNode as Node, UncomparedValue as Left,
-    compare_engines as engines, desired_resources_for_reading as desired, difference_lines as lines,
-    format_verdict as verdict, side_labels as sides,
-};

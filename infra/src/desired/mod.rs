@@ -21,15 +21,12 @@ use crate::network::Network;
 use crate::resource::{DesiredResource, Object};
 use list::ResourceList;
 
-#[doc(hidden)]
 pub use alerts::accept_earlier_alarms;
 pub use instances::DATA_DEVICE;
-#[doc(hidden)]
 pub use jobs::add_job_files;
 // The argument of `add_job_files`.
 pub(crate) use crate::user_data::scripts::JobDigests;
 pub use operator::operator_policy;
-#[doc(hidden)]
 pub use operator::{MAX_POLICY_LENGTH, PolicyPart, writes_unbounded_roles};
 pub use policies::merged_policy;
 pub use services::{flow_logs_role, nodes_role};
@@ -65,7 +62,3 @@ pub fn resources(network: &Network, inputs: &DesiredInputs) -> Vec<DesiredResour
     alerts::add(&mut list);
     list.resources()
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::DesiredInputs as Inputs;

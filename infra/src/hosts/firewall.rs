@@ -13,7 +13,6 @@ use crate::topology::layout::validation_error;
 const MAX_DESCRIPTION_BYTES: usize = 128;
 
 /// The ports that the firewall guards.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum FirewallScope {
     /// All ports of the host: traffic that no rule allows is dropped.
@@ -35,7 +34,6 @@ impl FirewallScope {
 }
 
 /// A rule for another service of the hosts, as written.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FirewallRule {
     /// The name of the service.

@@ -15,9 +15,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-#[doc(hidden)]
 pub use firewall::{FirewallRule, FirewallScope};
-#[doc(hidden)]
 pub use setup::SshLogin;
 pub use setup::{HostOverrides, HostsOptions, JumpHost};
 pub use spec::{HostSpec, HostZoneSpec, HostsSpec, SshSpec};
@@ -28,7 +26,6 @@ use crate::topology::{ClusterName, NodeName, Topology, TopologyNode, ValidationE
 pub const MAX_CIDRS: usize = 64;
 
 /// Where a node keeps its data unless `data_dir` is set.
-#[doc(hidden)]
 pub const DEFAULT_DATA_DIR: &str = "/var/lib/kvnode/data";
 
 /// A validated cluster on existing hosts.
@@ -121,7 +118,6 @@ impl Hosts {
     }
 
     /// The directory of a host's data, if the file names one.
-    #[doc(hidden)]
     #[must_use]
     pub fn data_dir(&self, host: &Host) -> Option<String> {
         self.setup_of(host).data_dir.or_else(|| self.setup.data_dir.clone())
@@ -179,10 +175,3 @@ impl Hosts {
         &self.monitoring
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    HostKeyPolicy as HostKeys, HostOverrides as HostSetup, HostSpec as HostDraft, HostZoneSpec as ZoneDraft,
-    HostsOptions as Setup, HostsSpec as Draft, JumpHost as Jump, SshSpec as SshDraft,
-};

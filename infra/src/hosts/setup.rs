@@ -25,22 +25,16 @@ pub struct HostsOptions {
     /// Whether the firewall is installed; by default it is.
     pub firewall: Option<bool>,
     /// The ports that the firewall guards; by default all of the host's.
-    #[doc(hidden)]
     pub firewall_scope: Option<FirewallScope>,
     /// Rules for the hosts' other services.
-    #[doc(hidden)]
     pub firewall_more_rules: Vec<FirewallRule>,
     /// The directory of each node's data.
-    #[doc(hidden)]
     pub data_dir: Option<String>,
     /// Whether the file leaves `ssh.user` to the operator's ssh configuration.
-    #[doc(hidden)]
     pub omits_ssh_user: bool,
     /// Whether the file leaves `ssh.port` to the operator's ssh configuration.
-    #[doc(hidden)]
     pub omits_ssh_port: bool,
     /// The logins of that configuration, by ssh destination. They belong to this machine and are never written to a file.
-    #[doc(hidden)]
     pub ssh_logins: BTreeMap<String, SshLogin>,
     /// Whether the node exporter is installed; by default it is.
     pub node_exporter: Option<bool>,
@@ -59,12 +53,10 @@ pub struct HostOverrides {
     /// Whether the host's node needs a volume at its data directory.
     pub own_volume: Option<bool>,
     /// The directory of the node's data.
-    #[doc(hidden)]
     pub data_dir: Option<String>,
 }
 
 /// The `User` and `Port` that an ssh configuration gives a destination.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SshLogin {
     pub user: Option<String>,

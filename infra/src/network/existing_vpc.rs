@@ -42,7 +42,6 @@ impl Network {
     }
 
     /// Whether the load balancer takes its addresses from a subnet of the nodes.
-    #[doc(hidden)]
     #[must_use]
     pub fn balancer_shares_node_subnet(&self) -> bool {
         self.zones().iter().filter_map(|zone| self.subnet_ids(zone)).any(|(private, public)| private == public)

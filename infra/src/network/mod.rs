@@ -49,7 +49,6 @@ pub use spec::{
 };
 pub use tags::MAX_TAGS;
 pub use waivers::{Day, MAX_WAIVERS, Waiver};
-#[doc(hidden)]
 pub use {policy::DeniedException, spec::ExceptionSpec};
 
 use crate::resource::Direction;
@@ -306,14 +305,12 @@ impl Network {
     }
 
     /// The name of the bucket that holds the cluster's state and lock.
-    #[doc(hidden)]
     #[must_use]
     pub fn record_bucket(&self, account: &str) -> String {
         self.name_in_region(&format!("state-{account}"))
     }
 
     /// Whether the cluster has deletion protection.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_protected(&self) -> bool {
         self.draft.deletion_protection == Some(true)
@@ -346,17 +343,6 @@ impl Network {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AclProtocol as Protocol, AclSide as ListSide, AwsNode as Node, AwsZone as Zone, AwsZoneSpec as ZoneDraft,
-    ClusterGroup as Group, DeniedSource as Sender, DeniedSpec as DeniedDraft, DeniedTraffic as Denied,
-    ExistingResources as Existing, ExternalRoute as JoinedRoute, ExtraAclEntry as ListEntry, GroupPolicy as Policy,
-    HIGH_PORTS as HIGH, NetworkSpec as Draft, ProtocolPorts as Packets, RouteSpec as RouteDraft, RulePeer as Other,
-    RuleSpec as RuleDraft, TrafficRule as Rule, WaiverSpec as WaiverDraft,
-};
-
-#[doc(hidden)]
 impl Network {
     pub fn hears_of_large_packets(&self, side: AclSide, direction: Direction) -> bool {
         self.allows_path_mtu_discovery(side, direction)

@@ -9,7 +9,6 @@ const PREFIX_WORDS: [(&str, &str); 2] = [("alarm", "alarms"), ("tg", "target gro
 
 impl Network {
     /// Returns a warning if the cluster's name lets one cluster's IAM policy reach the resources of another.
-    #[doc(hidden)]
     #[must_use]
     pub fn name_overlap(&self) -> Option<String> {
         let cluster = self.cluster();

@@ -80,7 +80,6 @@ impl Network {
 
     /// Returns the name that clients must use instead of the load balancer's own. Only a certificate that kvctl issues
     /// covers both.
-    #[doc(hidden)]
     #[must_use]
     pub fn client_host(&self) -> Option<&str> {
         let is_used = self.draft.hosted_zone.is_some() || self.draft.certificate.is_some();

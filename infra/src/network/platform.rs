@@ -17,7 +17,6 @@ const GLIBC_BY_IMAGE_NAME: [(&str, (u32, u32)); 3] =
 
 impl Network {
     /// Returns the glibc version of the AMI with this name, if known.
-    #[doc(hidden)]
     #[must_use]
     pub fn glibc_of_image(name: &str) -> Option<(u32, u32)> {
         let name = name.to_ascii_lowercase();

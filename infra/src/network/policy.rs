@@ -37,12 +37,10 @@ pub struct DeniedRow {
     /// The reason for denying the traffic, shown in findings.
     pub reason: String,
     /// The traffic that stays allowed.
-    #[doc(hidden)]
     pub except: Vec<DeniedException>,
 }
 
 /// Traffic that a `denied` row does not forbid.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeniedException {
     /// `None` for every sender.
@@ -60,7 +58,6 @@ pub enum DeniedSource {
     /// The members of a security group, named as in [`DeniedRow::to`].
     Group(String),
     /// Every public address, in both families.
-    #[doc(hidden)]
     Internet,
 }
 

@@ -19,7 +19,6 @@ const MAX_NAME_BYTES: usize = 256;
 /// The user data lists every target, and a server has only a small share of an instance's memory.
 const MAX_PROMETHEUS_TARGETS: usize = 60;
 
-#[doc(hidden)]
 impl NetworkSpec {
     #[must_use]
     pub fn prometheus_path(&self) -> Option<&str> {
@@ -27,7 +26,6 @@ impl NetworkSpec {
     }
 }
 
-#[doc(hidden)]
 impl Network {
     #[must_use]
     pub fn has_backups(&self) -> bool {

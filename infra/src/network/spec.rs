@@ -183,13 +183,11 @@ pub struct DeniedSpec {
     pub ports: String,
     pub reason: String,
     /// The traffic that stays allowed. It is omitted if empty, so that earlier releases can read a stored row.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub except: Vec<ExceptionSpec>,
 }
 
 /// An unvalidated exception of a `denied` row. An empty `from` or `to` stands for that of the row.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExceptionSpec {

@@ -10,7 +10,6 @@ use crate::observed::{ObservedCluster, ObservedResource};
 use crate::resource::{Direction, Kind, Peer, Reference, SecurityGroupRule, Spec};
 
 /// How a resource differs from the specification.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DifferenceState {
@@ -20,7 +19,6 @@ pub enum DifferenceState {
 }
 
 /// A resource that differs from the specification.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ResourceDifference {
     pub state: DifferenceState,
@@ -34,7 +32,6 @@ pub struct ResourceDifference {
 
 impl Plan {
     /// Returns the differences, with the extra resources first. `observed` is what the plan was made from.
-    #[doc(hidden)]
     #[must_use]
     pub fn differences(&self, observed: &ObservedCluster) -> Vec<ResourceDifference> {
         let replaced = self.replaced();
@@ -81,7 +78,6 @@ fn describe_extra(step: &PlanStep, found: &ObservedResource, observed: &Observed
 
 impl ObservedCluster {
     /// Describes a rule, for example `kvstore-dev-sg-nodes allows tcp/22 from 0.0.0.0/0`.
-    #[doc(hidden)]
     #[must_use]
     pub fn describe_rule(&self, rule: &SecurityGroupRule) -> String {
         let name_group = |group: &Reference| {

@@ -34,23 +34,17 @@ use serde::{Deserialize, Serialize};
 
 pub use build::with_manager_tag;
 pub use comparison::{DuplicateResource, ExtraResource, MatchedResource, ResourceComparison};
-#[doc(hidden)]
 pub use data_volume::{DataVolumes, UnprovenVolume};
-#[doc(hidden)]
 pub use differences::{DifferenceState, ResourceDifference};
 pub(crate) use matching::is_default_group;
 pub use outage::Outage;
 pub use public_access::NewPublicAccess;
-#[doc(hidden)]
 pub use repair::ReplacementRequest;
-#[doc(hidden)]
 pub use role_upgrade::RoleUpgrade;
 pub use saved::{MAX_PLAN_BYTES, PlanLoadError, StalePlan};
 pub use summary::PlanSummary;
-#[doc(hidden)]
 pub use transition::is_machine_of;
 pub use transition::{NodeTransition, TransitionState};
-#[doc(hidden)]
 pub use unattended::{NodeRepairs, RepairAction, RepairFacts};
 
 use crate::observed::{ObservedResource, UnreadableKinds};
@@ -202,12 +196,3 @@ pub struct Plan {
     pub blockers: Vec<Blocker>,
     pub notes: Vec<PlanNote>,
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    DuplicateResource as Second, ExtraResource as Extra, FieldDifference as Difference, MAX_PLAN_BYTES as MAX_BYTES,
-    MatchedResource as Kept, NewPublicAccess as Opening, NodeTransition as Transition, PlanLoadError as LoadError,
-    PlanNote as Note, PlanStep as Step, PlanSummary as Summary, ResourceComparison as Comparison, StalePlan as Stale,
-    StepAction as Action, TransitionState as Origin, with_manager_tag as written_by,
-};

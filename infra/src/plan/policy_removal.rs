@@ -8,7 +8,6 @@ use crate::resource::Spec;
 
 impl PlanStep {
     /// Whether the step updates a role that already has everything that it needs.
-    #[doc(hidden)]
     #[must_use]
     pub fn only_removes_policies(&self) -> bool {
         let StepAction::Update { resource, changes, .. } = &self.action else { return false };

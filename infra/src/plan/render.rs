@@ -58,7 +58,6 @@ impl Plan {
     }
 
     /// Returns the selected steps without columns, which a terminal has no room for. Each line ends with a newline.
-    #[doc(hidden)]
     #[must_use]
     pub fn compact_steps(&self, is_listed: &dyn Fn(&PlanStep) -> bool) -> String {
         let replaced = self.replaced();

@@ -26,7 +26,6 @@ fn belongs_to(found: &ObservedResource, kind: Kind, nodes: &[NodeName]) -> bool 
     found.kind() == kind && nodes.iter().any(|node| found.role() == Some(node.as_str()))
 }
 
-#[doc(hidden)]
 impl ObservedCluster {
     /// Returns a node's instances or volumes, except those that are being deleted.
     pub fn of_node<'a>(&'a self, kind: Kind, node: &'a NodeName) -> impl Iterator<Item = &'a ObservedResource> {
@@ -50,7 +49,6 @@ impl ObservedCluster {
     }
 }
 
-#[doc(hidden)]
 impl TransitionState {
     /// Marks the instances that do not run the AMI `latest` as outdated. They count as launched from their own AMI id,
     /// so setting `image` to that id rolls the refresh back.
@@ -60,7 +58,6 @@ impl TransitionState {
     }
 }
 
-#[doc(hidden)]
 impl Plan {
     /// Returns two plans to apply in order. The first deregisters and terminates the instances of the nodes in
     /// `instances`, and the second deletes the volumes of the nodes in `volumes`.

@@ -37,21 +37,18 @@ impl Plan {
     }
 
     /// Returns a plan of the steps that satisfy `is_chosen`, and their dependencies.
-    #[doc(hidden)]
     #[must_use]
     pub fn filtered(&self, is_chosen: impl Fn(&PlanStep) -> bool) -> Self {
         self.only(&(0..self.steps.len()).filter(|at| is_chosen(&self.steps[*at])).collect::<BTreeSet<_>>())
     }
 
     /// Returns the plan without the deletions that no other step needs.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_deletions(&self) -> Self {
         self.filtered(|step| !matches!(step.action, StepAction::Delete { .. }))
     }
 
     /// Returns the plan without the steps that satisfy `is_excluded`, and without those that depend on them.
-    #[doc(hidden)]
     #[must_use]
     pub fn without(&self, is_excluded: impl Fn(&PlanStep) -> bool) -> Self {
         // Steps depend only on earlier ones, so one pass also drops the indirect dependents.

@@ -169,7 +169,6 @@ impl NodeTransition {
 
     /// Returns the leaving nodes that are down, if every key has a majority of its replicas without them. Otherwise it
     /// returns none, because they must run to hand over their data. `before` is the state before this transition.
-    #[doc(hidden)]
     #[must_use]
     pub fn abandoned(&self, before: &TransitionState, is_down: impl Fn(&NodeName) -> bool) -> Vec<NodeName> {
         let down: Vec<NodeName> = self.leaving.iter().filter(|node| is_down(node)).cloned().collect();
@@ -205,7 +204,6 @@ impl Plan {
 
     /// Returns the plan without the steps for the instances and volumes of `nodes`, and without those for zones that
     /// hold only such nodes. A step stays if a remaining one depends on it.
-    #[doc(hidden)]
     #[must_use]
     pub fn avoiding(&self, nodes: &[NodeName], network: &Network) -> Self {
         let mut avoided_zones = Vec::new();

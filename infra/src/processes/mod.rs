@@ -240,11 +240,3 @@ impl fmt::Display for ProcessAction {
         })
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    LocalObservation as Observation, ObservedProcess as Observed, ProcessAction as Action, ProcessBlocker as Blocker,
-    ProcessHealth as Health, ProcessPlan as Plan, ProcessRisk as Risk, ProcessStep as Step,
-    STARTUP_RESPONSE_TIMEOUT as SILENCE_LIMIT,
-};

@@ -145,7 +145,3 @@ pub trait Cloud: Sync {
     /// Returns the resources that block a deletion.
     fn holders(&self, kind: Kind, id: &str) -> impl Future<Output = Result<Vec<ResourceHolder>, CloudFailure>> + Send;
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{CloudFailure as Failure, FailureClass as Class, ResourceHolder as Holder, ResourceIds as Ids};

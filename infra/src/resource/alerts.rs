@@ -67,7 +67,6 @@ pub struct Alarm {
 
 impl Alarm {
     /// Whether the alarm would fire if it were evaluated before the nodes report.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs_warm_up(&self) -> bool {
         self.rule.missing_data == "breaching"

@@ -24,11 +24,9 @@ pub struct Volume {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kms_key: Option<String>,
     /// For a desired volume, the id of the one that its node last used. It identifies the original among copies.
-    #[doc(hidden)]
     #[serde(skip)]
     pub recorded_id: Option<String>,
     /// Whether an observed volume was made from a snapshot, which no engine does.
-    #[doc(hidden)]
     #[serde(skip)]
     pub is_restored: bool,
 }

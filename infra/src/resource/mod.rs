@@ -26,7 +26,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use alerts::*;
 pub use balancer::*;
 pub use boot_settings::BootSettings;
@@ -139,10 +138,3 @@ impl DesiredResource {
         named.chain(self.needs.iter().cloned())
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    BootSettings as StartedWith, DesiredResource as Resource, FieldValue as Value, IdentifiedBy as Identity,
-    ResourceKey as Key, SpecField as Field, multi_zone_names as optional,
-};

@@ -66,13 +66,11 @@ pub struct Subnet {
     /// Whether instances get public addresses automatically. Never desired: no instance runs in a public subnet.
     pub public_addresses: bool,
     /// The mode of VPC Block Public Access that applies after exclusions; `None` if it is off or the source lacks it.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_access_block: Option<PublicAccessBlock>,
 }
 
 /// The traffic that VPC Block Public Access drops at an internet gateway.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PublicAccessBlock {

@@ -133,7 +133,6 @@ pub struct Bucket {
     pub backup_days: Option<u32>,
 }
 
-#[doc(hidden)]
 impl Bucket {
     /// The role of the bucket that the nodes back up to.
     pub const BACKUPS_ROLE: &str = "backups";
@@ -175,7 +174,6 @@ impl Object {
     }
 
     /// Whether this is a script or kvctl itself, whose key changes with kvctl's release.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_support_file(&self) -> bool {
         !self.path.ends_with("/kvnode")

@@ -17,11 +17,9 @@ mod tree;
 
 use std::fmt;
 
-#[doc(hidden)]
 pub use parse::{overrides_nodes_per_zone, parse_with_node_settings, policy_warnings};
 pub use parse::{parse, parse_policy};
 pub use render::render;
-#[doc(hidden)]
 pub use tree::read_yaml;
 
 use crate::hosts::Hosts;
@@ -79,7 +77,3 @@ impl fmt::Display for SpecError {
         Ok(())
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::SpecProblem as Problem;

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::backend::quote_hcl;
 use crate::observed::ObservedResource;
 use crate::plan::ResourceComparison;
 use crate::resource::{Alarm, Bucket, DesiredResource, Direction, ENDPOINTS_ROLE, Kind, ResourceKey, Spec};
@@ -314,24 +315,6 @@ fn route_address(role: &str) -> String {
 /// Returns the Terraform address of one instance of a `for_each` resource.
 fn keyed_address(resource: &str, key: &str) -> String {
     format!("{resource}[{}]", quote_hcl(key))
-}
-
-/// Quotes a string as an HCL literal.
-fn quote_hcl(text: &str) -> String {
-    let mut literal = String::with_capacity(text.len() + 2);
-    literal.push('"');
-    let mut rest = text.chars().peekable();
-    while let Some(letter) = rest.next() {
-        match letter {
-            '"' | '\\' => literal.extend(['\\', letter]),
-            '\n' => literal.push_str("\\n"),
-            // Doubling the character escapes a template sequence.
-            '$' | '%' if rest.peek() == Some(&'{') => literal.extend([letter, letter]),
-            _ => literal.push(letter),
-        }
-    }
-    literal.push('"');
-    literal
 }
 
 /// Returns an import for every desired resource that exists, sorted by address.

@@ -91,7 +91,7 @@ impl StateBackend {
 }
 
 /// Quotes a string for HCL, which has JSON's escapes plus two template sequences.
-fn quote_hcl(text: &str) -> String {
+pub(super) fn quote_hcl(text: &str) -> String {
     serde_json::Value::from(text).to_string().replace("${", "$${").replace("%{", "%%{")
 }
 

@@ -72,7 +72,6 @@ pub struct TerraformResourceChange {
     /// The `Name` tag, or else the provider's name or id; may be empty.
     pub name: String,
     /// Whether the resource has no name, so that `name` is a generated id or empty.
-    #[doc(hidden)]
     #[serde(skip)]
     pub is_unnamed: bool,
     pub deed: ChangeAction,
@@ -84,7 +83,6 @@ pub struct TerraformResourceChange {
     pub because: Vec<String>,
     /// Whether a failed or interrupted creation has tainted the resource, and Terraform would create its successor first.
     /// AWS refuses that if the two share a name or an address range.
-    #[doc(hidden)]
     #[serde(skip)]
     pub duplicates_tainted: bool,
 }

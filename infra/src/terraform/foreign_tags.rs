@@ -20,7 +20,6 @@ pub fn find_foreign_tag_keys(desired: &[DesiredResource], observed: &ObservedClu
 }
 
 /// Describes each foreign tag that the provider cannot ignore, and that therefore blocks a repair.
-#[doc(hidden)]
 #[must_use]
 pub fn find_blocking_tags(desired: &[DesiredResource], observed: &ObservedCluster) -> Vec<String> {
     let own: BTreeSet<&String> = desired.iter().flat_map(|resource| resource.tags.keys()).collect();

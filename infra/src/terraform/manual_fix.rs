@@ -9,7 +9,6 @@ use crate::resource::{Direction, NetworkAclEntry, Reference, Route, SecurityGrou
 
 impl PlanStep {
     /// Returns the advice. For a rule, an ACL entry or a route, it ends with a command of the AWS CLI.
-    #[doc(hidden)]
     #[must_use]
     pub fn manual_fix(&self, network: &Network) -> String {
         let found = match &self.action {

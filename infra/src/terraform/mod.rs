@@ -31,28 +31,12 @@ pub use adoption::{
 pub use backend::{LOCK_SUFFIX, StateBackend};
 pub use changes::{ChangeAction, ChangesError, TerraformChanges, TerraformResourceChange};
 pub use events::{ChangeCounts, Diagnostic, DiagnosticSeverity, MAX_LINE_BYTES, TerraformEvent, TerraformPhase, parse};
-#[doc(hidden)]
 pub use foreign_tags::{find_blocking_tags, find_foreign_tag_keys};
 pub use lock::{LockInfo, MAX_LOCK_BYTES};
 pub use orphans::find_orphans;
-#[doc(hidden)]
 pub use orphans::find_replaced_by_hand;
-#[doc(hidden)]
 pub use repair_scope::RepairScope;
 pub use replacements::instances_to_replace;
-#[doc(hidden)]
 pub use replacements::is_machine_address;
 pub use takeover::{Takeover, TakeoverError, TakeoverViolation};
 pub use variables::{ArtifactFile, CertificateFiles, TerraformInputs, build_variables, secret_paths};
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AclAssociationIds as ListAssociations, AdoptionInputs as Seen, AdoptionRefusal as Refusal,
-    ArtifactFile as Artifact, ChangeAction as Deed, ChangeCounts as Counts, DiagnosticSeverity as Severity,
-    ResourceImport as Imported, StateBackend as Backend, TakeoverViolation as Offence, TerraformAddress as Place,
-    TerraformChanges as Changes, TerraformEvent as Event, TerraformInputs as Files, TerraformPhase as Step,
-    TerraformResourceChange as Change, build_variables as variables, find_orphans as orphans,
-    instances_to_replace as replacements, plan_move_to_kvctl as to_kvctl, plan_move_to_terraform as to_terraform,
-    resource_imports as imports, terraform_addresses as places,
-};

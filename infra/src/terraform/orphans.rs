@@ -45,7 +45,6 @@ pub fn find_orphans(compared: &ResourceComparison<'_>, state: &[String]) -> Vec<
 ///
 /// Moving a subnet to another route table does that, and so does revoking a rule and adding it again. AWS refuses the
 /// duplicate, so these addresses must leave the state, and be imported as orphans.
-#[doc(hidden)]
 #[must_use]
 pub fn find_replaced_by_hand(compared: &ResourceComparison<'_>, planned: &TerraformChanges) -> Vec<String> {
     const AFFECTED_TYPES: [&str; 3] =

@@ -16,7 +16,6 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use certificates::ApiCertificateSpec;
 pub(crate) use certificates::CERTIFICATE_DAYS;
 pub use name::{ClusterName, NameError, NodeName, ZoneName};
@@ -240,7 +239,3 @@ pub(crate) fn loopback_address(place: usize, ordinal: u8) -> Option<Ipv4Addr> {
     let zone = u8::try_from(place + 1).ok()?;
     Some(Ipv4Addr::new(127, 0, zone, ordinal))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{LocalSpec as Draft, LocalZoneSpec as ZoneDraft, TopologyNode as Node, ValidationError as Impossible};

@@ -138,10 +138,6 @@ fn build_boot_failure(step: &str, reason: &str, lines: &[&str]) -> BootFailure {
     BootFailure { step: sanitize_console_line(step), reason: sanitize_console_line(reason), tail: tail.collect() }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{BootState as Boot, ScriptActivity as Activity};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,6 @@ pub mod boot;
 mod configuration;
 #[cfg(test)]
 mod exporter_tests;
-#[doc(hidden)]
 pub mod scripts;
 mod shell;
 #[cfg(test)]
@@ -132,7 +131,6 @@ impl ScriptSettings {
 }
 
 /// Returns the TOML value of `trusted-proxy` for a node whose settings lack it; empty if there is none.
-#[doc(hidden)]
 #[must_use]
 pub fn default_trusted_proxy(network: &Network) -> String {
     let proxies = trusted_proxies(network);

@@ -86,10 +86,6 @@ pub(crate) fn join_parts(parts: &[String]) -> Option<String> {
     Some(if was_split { format!("{list}{last}\n") } else { last.clone() })
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::split_into_parameters as parts;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -24,7 +24,6 @@ const GROUP: &str = "group ";
 const MAX_LISTED: usize = 10;
 
 /// The inbound traffic that the rules behind one finding allow together.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admission {
     /// The rules that the fingerprint alone accepts, such as `any rule of sg-ops`.
@@ -152,7 +151,6 @@ pub(super) fn mask_source(record: &str, sensitive: &[String]) -> String {
 
 /// Returns a note for each group or prefix list that is accepted whatever it admits: by a waiver, or by a baseline
 /// entry without packets.
-#[doc(hidden)]
 #[must_use]
 pub fn unlimited_acceptance_notes(report: &VerifyReport, baseline: Option<&Baseline>) -> BTreeSet<String> {
     let mut notes = BTreeSet::new();

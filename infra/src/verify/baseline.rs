@@ -30,7 +30,6 @@ pub struct Baseline {
     pub taken: String,
     pub fingerprints: BTreeSet<String>,
     /// The ports and sources of each finding that can grow, by fingerprint.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub packets: BTreeMap<String, BTreeSet<String>>,
 }
@@ -87,7 +86,6 @@ impl Baseline {
     }
 
     /// Replaces the recorded source blocks that are among these sensitive values with their masks.
-    #[doc(hidden)]
     pub fn mask_sources(&mut self, sensitive: &[String]) {
         for records in self.packets.values_mut() {
             *records = records.iter().map(|record| admission::mask_source(record, sensitive)).collect();
@@ -189,10 +187,6 @@ pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison 
     compared.report.sort_and_update_verdict();
     compared
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::BaselineComparison as Compared;
 
 #[cfg(test)]
 mod tests {

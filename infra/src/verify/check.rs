@@ -182,7 +182,3 @@ impl Check {
         Explanation::from(self).finding(resource, items, defect)
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::CheckContext as Context;

@@ -170,21 +170,17 @@ pub struct Finding {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted: Option<FindingAcceptance>,
     /// The responsible block in the Terraform source.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<SourceLocation>,
     /// The packets of an exposure finding. For an undetermined one they are the worst case, and so is its severity.
-    #[doc(hidden)]
     #[serde(skip)]
     pub traffic: Option<Box<FindingTraffic>>,
     /// The inbound traffic behind the finding, if that can grow under the same fingerprint.
-    #[doc(hidden)]
     #[serde(skip)]
     pub admission: Option<Box<Admission>>,
 }
 
 /// A line in a Terraform source file.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceLocation {
     pub file: String,
@@ -199,7 +195,6 @@ impl fmt::Display for SourceLocation {
 }
 
 /// The data by which waivers and baselines match an exposure finding. It may be sensitive, and is never printed.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FindingTraffic {
     /// Every label that the group may have in a fingerprint.
@@ -227,7 +222,6 @@ pub(super) struct TrafficPart {
 }
 
 /// The traffic that a plan opens and closes in one security group.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GroupChange {
     pub group: String,
@@ -238,7 +232,6 @@ pub struct GroupChange {
 }
 
 /// The packets between some peers and a range of ports.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ChangedTraffic {
     /// For example `tcp/22 from 0.0.0.0/0 except 10.0.0.0/8`.
@@ -347,10 +340,3 @@ impl VerifyReport {
         self.checks.iter().any(is_definite)
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    CheckOutcome as Outcome, CheckResult as Checked, FindingAcceptance as Accepted, FindingStatus as Status,
-    FindingSubject as Subject, VerifyReport as Report, VerifyVerdict as Verdict,
-};

@@ -168,10 +168,6 @@ fn containers_of_deleted_rules(drift: &Plan, chosen: &BTreeSet<StepId>) -> BTree
     containers
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{RepairPlan as Repair, UnrepairedFinding as Left, plan_repair as repair};
-
 #[cfg(test)]
 mod tests {
     use super::*;

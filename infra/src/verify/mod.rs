@@ -5,13 +5,11 @@
 //! uses the planner's differences. What could not be read is unknown, never a pass. This module does not call AWS or
 //! fix anything.
 
-#[doc(hidden)]
 pub mod admission;
 pub mod baseline;
 pub mod check;
 mod checks;
 mod defects;
-#[doc(hidden)]
 pub mod diagram;
 pub mod explanation;
 pub mod exposure;
@@ -19,7 +17,6 @@ pub mod finding;
 pub mod fix;
 mod layers;
 pub mod local;
-#[doc(hidden)]
 pub mod matrix;
 pub mod owner;
 pub mod render;
@@ -29,6 +26,7 @@ pub mod terraform;
 pub(crate) mod tests;
 pub mod undo;
 pub mod waive;
+mod xml;
 
 use std::collections::BTreeSet;
 
@@ -205,10 +203,3 @@ fn unobserved_input_findings(check: &Check, context: &CheckContext<'_>) -> Vec<F
     }
     findings
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    FlowBlockage as Stop, NetworkLayer as Layer, ReachabilityRow as Row, explainable_checks as explained,
-    plan_drift_repair as drift, reachability_matrix as matrix,
-};

@@ -220,10 +220,6 @@ fn required_flows(network: &Network, delivery: &Delivery) -> Vec<OwnerFlow> {
     flows
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{TrafficObstacle as Obstacle, find_traffic_obstacles as obstacles};
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

@@ -165,7 +165,6 @@ impl Snapshot {
 
     /// Returns what would be observed if exactly the desired resources existed. Their keys stand in for their ids. Like
     /// the snapshot of a Terraform plan, it has no surroundings.
-    #[doc(hidden)]
     #[must_use]
     pub fn as_specified(cluster: &str, desired: &[DesiredResource]) -> Self {
         let observe = |resource: &DesiredResource| ObservedResource {
@@ -220,10 +219,3 @@ impl Surroundings {
         }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AccountVisibility as Accounts, ForeignNetworkResources as Neighbours, ForeignSecurityGroup as Neighbour,
-    SnapshotAclEntry as ListEntry, SnapshotQuery as Query, SnapshotSource as Source,
-};

@@ -207,10 +207,6 @@ fn differences(now: &ObservedResource, before: &ObservedResource) -> Vec<FieldDi
     changes
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{RecordedChange as Change, UndoLog as Undo, UndoRecord as Record};
-
 #[cfg(test)]
 mod tests {
     use super::*;

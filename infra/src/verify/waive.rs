@@ -150,10 +150,6 @@ fn expired_waiver_finding(waiver: &Waiver) -> Finding {
     EXPIRED.finding(subject, &[format!("{check}/{resource}")], &ResourceDefect::WaiverEnded { waiver, resource })
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::WaivedReport as Waived;
-
 #[cfg(test)]
 mod tests {
     use super::*;

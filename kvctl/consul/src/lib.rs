@@ -8,8 +8,6 @@
 //! - `engine` has the operations, and the safeguards of locks.
 //! - `blocking` shares watches among blocking queries, `api` handles a request, and `server` its connection.
 
-#![doc(hidden)]
-
 mod api;
 mod blocking;
 mod cluster;

@@ -380,13 +380,6 @@ pub fn verify(bytes: &[u8]) -> Result<(BackupHeader, ChecksumLine), Error> {
     Ok((reader.head, reader.checker.end.ok_or(Error::NotBackup)?))
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    BackupHeader as Head, BackupPosition as Point, BackupReader as Reader, BackupVerifier as Checker,
-    BackupWriter as Writer, ChecksumLine as Sum, KeySummary as Selection, decode_key as decoded,
-};
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;

@@ -62,7 +62,6 @@ fn covering_tags(wanted: &BackupCriteria<'_>) -> BTreeSet<Option<String>> {
 }
 
 /// A reason why the chosen backup may not be the one that the user wants. With an alternative, the user has to choose.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreConcern<'a> {
     Empty {
@@ -78,7 +77,6 @@ pub enum RestoreConcern<'a> {
 }
 
 /// Whether a backup is dated after the present, or after its file was written.
-#[doc(hidden)]
 #[must_use]
 pub fn is_future_dated(entry: &BackupEntry, now_micros: u64) -> bool {
     is_later(entry.micros, now_micros.min(entry.modified_micros))
@@ -89,7 +87,6 @@ fn is_later(micros: u64, than: u64) -> bool {
 }
 
 /// Returns the concerns about restoring the backup that [`choose`] selected.
-#[doc(hidden)]
 #[must_use]
 pub fn find_restore_concerns<'a>(
     entries: &'a [BackupEntry],
@@ -213,12 +210,6 @@ pub fn newest_per_series(entries: &[BackupEntry]) -> Vec<&BackupEntry> {
     }
     newest.into_values().collect()
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    BackupCriteria as Wanted, ChoiceError as Refusal, matches_cluster as is_called, newest_per_series as newest_of_each,
-};
 
 #[cfg(test)]
 mod tests {

@@ -265,10 +265,6 @@ impl<R: Read> Read for LayerReader<R> {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::UnpackError as OpenError;
-
 #[cfg(test)]
 mod tests {
     use age::secrecy::ExposeSecret;

@@ -9,7 +9,6 @@
 
 pub mod backup;
 pub mod choice;
-#[doc(hidden)]
 pub mod drops;
 pub mod envelope;
 #[cfg(any(test, feature = "fuzzing"))]

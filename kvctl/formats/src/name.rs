@@ -60,7 +60,6 @@ impl BackupSeries {
     }
 
     /// Like [`BackupSeries::is_same`], but requires matching ids. A recreated cluster has the name of its predecessor.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_certainly_same(&self, other: &Self) -> bool {
         self.id.is_some() && self.id == other.id && self.prefix == other.prefix
@@ -111,7 +110,6 @@ pub fn for_new_backup(head: &BackupHeader, compressed: bool, encrypted: bool) ->
 }
 
 /// The key count and the consistency of a complete backup.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BackupContents {
     pub keys: u64,
@@ -219,7 +217,6 @@ pub struct BackupEntry {
     pub modified_micros: u64,
 }
 
-#[doc(hidden)]
 impl BackupEntry {
     #[must_use]
     pub fn keys(&self) -> Option<u64> {
@@ -242,13 +239,6 @@ impl BackupEntry {
         [".zst", ".gz"].iter().any(|ending| self.name.trim_end_matches(".age").ends_with(ending))
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    BackupEntry as Entry, BackupSeries as Series, ParsedBackupName as Label, for_new_backup as of,
-    has_backup_extension as has_ending,
-};
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -17,7 +17,6 @@ use crate::name::{BackupEntry, BackupSeries};
 const MAX_DROPS: usize = 5;
 
 /// The result of applying `--keep`.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct RetentionPlan<'a, 'new> {
     /// The backups to delete, oldest first.
@@ -35,7 +34,6 @@ pub fn expired_backups<'a>(entries: &'a [BackupEntry], new: &BackupEntry, keep: 
 }
 
 /// Returns the reason, as the end of a sentence, why a backup neither expires others nor counts toward `--keep`.
-#[doc(hidden)]
 #[must_use]
 pub fn exclusion_reason(entry: &BackupEntry) -> Option<&'static str> {
     if entry.is_empty() {
@@ -50,7 +48,6 @@ pub fn exclusion_reason(entry: &BackupEntry) -> Option<&'static str> {
 }
 
 /// Like [`expired_backups`], but also returns the reasons why more than `keep` backups stay.
-#[doc(hidden)]
 #[must_use]
 pub fn plan<'a: 'new, 'new>(
     entries: &'a [BackupEntry],
@@ -117,10 +114,6 @@ fn split_surplus<'a: 'new, 'new>(
 pub fn supersedes_series(new: &BackupSeries, old: &BackupSeries) -> bool {
     new == old && new.is_certainly_same(old)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{expired_backups as expired, supersedes_series as replaces};
 
 #[cfg(test)]
 mod tests {

@@ -127,7 +127,6 @@ impl LoadTarget {
     }
 
     /// Returns a target for each address of the host name that completes a TLS handshake.
-    #[doc(hidden)]
     pub async fn responding_addresses(&self) -> Vec<Self> {
         let distinct: BTreeSet<SocketAddr> = self.addresses.iter().copied().collect();
         let probes = distinct.into_iter().map(|address| async move {
@@ -137,13 +136,11 @@ impl LoadTarget {
         join_all(probes).await.into_iter().flatten().collect()
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn authorization(&self) -> &HeaderValue {
         &self.authorization
@@ -403,7 +400,3 @@ pub fn random_values(size: usize, rng: &mut impl rand::Rng) -> Vec<Bytes> {
     };
     (0..BLOCKS).map(block).collect()
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{LoadFailure as Failure, LoadTarget as Target, LoadTargetError as Unusable, random_values as values};

@@ -85,10 +85,6 @@ impl Zipf {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::KeyChooser as Chooser;
-
 #[cfg(test)]
 mod tests {
     use rand::SeedableRng;

@@ -21,7 +21,6 @@ use rand::{RngExt, SeedableRng};
 
 pub mod connection;
 pub mod keys;
-#[doc(hidden)]
 pub mod stalls;
 
 use connection::{Connection, LoadFailure, LoadTarget, random_values};
@@ -348,10 +347,6 @@ impl LoadLoop<'_> {
         is_reusable.then_some(client)
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{LoadClient as Client, LoadMeasurements as Measured, LoadPlan as Plan, OperationMix as Mix};
 
 #[cfg(test)]
 mod tests {

@@ -13,14 +13,14 @@ pub(super) type HintOption = (&'static str, String);
 
 /// The global options of this invocation, and the variables that a pasted command inherits.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct HintEnvironment {
+pub struct HintEnvironment {
     /// `--state-dir` and the connection options.
-    pub(crate) options: Vec<HintOption>,
-    pub(crate) context_flag: Option<String>,
-    pub(crate) context_variable: Option<String>,
-    pub(crate) has_endpoint_variable: bool,
+    pub options: Vec<HintOption>,
+    pub context_flag: Option<String>,
+    pub context_variable: Option<String>,
+    pub has_endpoint_variable: bool,
     /// Whether `KVCTL_CA_FILE` or `KVCTL_TOKEN_FILE` is set.
-    pub(crate) has_credential_variable: bool,
+    pub has_credential_variable: bool,
 }
 
 impl HintEnvironment {

@@ -94,13 +94,13 @@ fn kind_of_argument(path: &[&str], argument: &Arg) -> Option<CompletionKind> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compat::expected;
+    use crate::cli::grammar;
 
     #[test]
     fn infers_completion_kind_from_argument() {
         let check = |line: &str, names: Option<CompletionKind>, context: Option<&str>| {
             let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            let found = expected(&args);
+            let found = infer_completion_kind(grammar(), &args);
             assert_eq!(found.as_ref().map(|(names, _)| *names), names, "{line}");
             assert_eq!(found.and_then(|(_, context)| context).as_deref(), context, "{line}");
         };

@@ -72,7 +72,7 @@ impl FoundCommand {
 }
 
 /// Returns the commands in a text, in order. A bare `kvctl` is not a command.
-pub(crate) fn find_commands(grammar: &'static Command, text: &str) -> Vec<FoundCommand> {
+pub fn find_commands(grammar: &'static Command, text: &str) -> Vec<FoundCommand> {
     find_commands_about(grammar, text, None)
 }
 
@@ -280,12 +280,13 @@ fn names_a_cluster(argument: &Arg) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compat::find;
+    use crate::cli::grammar;
 
     #[test]
     fn commands_are_distinguished_from_the_words_around_them() {
         let check = |text: &str, expected: &[&str]| {
-            let found: Vec<String> = find(text).into_iter().map(|found| text[found.place].to_owned()).collect();
+            let found: Vec<String> =
+                find_commands(grammar(), text).into_iter().map(|found| text[found.place].to_owned()).collect();
             assert_eq!(found, expected, "{text}");
         };
         check(
@@ -308,7 +309,7 @@ mod tests {
     #[test]
     fn detects_how_a_command_selects_its_cluster() {
         let check = |text: &str, concerns: ClusterSelection, names_cluster: bool| {
-            let found = find(text);
+            let found = find_commands(grammar(), text);
             let [found] = &found[..] else { panic!("{text}: {found:?}") };
             assert_eq!((found.concerns, found.names_cluster), (concerns, names_cluster), "{text}");
         };

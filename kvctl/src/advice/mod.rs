@@ -13,20 +13,18 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-pub(crate) use additions::HintEnvironment;
+pub use additions::HintEnvironment;
 use additions::HintSituation;
 pub use completion::CompletionKind;
 pub(crate) use completion::infer_completion_kind;
-pub(crate) use find::find_commands;
-pub use find::{ClusterSelection, FoundCommand};
+pub use find::{ClusterSelection, FoundCommand, find_commands};
 
-pub use crate::compat::{expected, find};
 use crate::context::selection::{Selection, SelectionInput, TargetSource, select};
 use crate::context::{AwsLocation, Contexts};
 use crate::error::CommandError;
 
 /// Returns kvctl's command line grammar. It is passed in, because `cli` depends on every command.
-pub(crate) type Grammar = fn() -> &'static clap::Command;
+pub type Grammar = fn() -> &'static clap::Command;
 
 /// The options that a suggested command needs to refer to the same cluster as this invocation.
 #[derive(Debug, Clone)]
@@ -45,7 +43,7 @@ pub struct HintCompleter {
 }
 
 impl HintCompleter {
-    pub(crate) fn with_grammar(grammar: Grammar, state_dir: &Path, environment: HintEnvironment) -> Self {
+    pub fn new(grammar: Grammar, state_dir: &Path, environment: HintEnvironment) -> Self {
         Self {
             grammar,
             state_dir: state_dir.to_owned(),
@@ -59,7 +57,7 @@ impl HintCompleter {
 
     /// Returns a copy that does not share its cluster with this one.
     pub(crate) fn detached(&self) -> Self {
-        Self::with_grammar(self.grammar, &self.state_dir, self.environment.clone())
+        Self::new(self.grammar, &self.state_dir, self.environment.clone())
     }
 
     /// Records the choice of this invocation. A name or a default may be a wrong guess, so hints refer to such a
@@ -181,14 +179,6 @@ pub fn quote_path(path: &Path) -> String {
     crate::shell::shell_quote(&path.to_string_lossy())
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ClusterSelection as Concerns, CompletionKind as Expected, FoundCommand as Found, HintCompleter as Caller,
-    quote_path as quoted,
-};
-
-#[doc(hidden)]
 impl HintCompleter {
     pub fn means(&self, cluster: &str) {
         self.set_cluster(cluster);
@@ -202,6 +192,7 @@ impl HintCompleter {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::grammar;
     use crate::context::ClusterContext;
 
     fn caller(current: Option<&str>, options: &[(&'static str, &str)]) -> (tempfile::TempDir, HintCompleter) {
@@ -213,7 +204,7 @@ mod tests {
         let contexts = Contexts { current, contexts: contexts.into(), ..Contexts::default() };
         contexts.save(&state).expect("saved");
         let options = options.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        (dir, HintCompleter::new(&state, options, None))
+        (dir, HintCompleter::new(grammar, &state, HintEnvironment { options, ..HintEnvironment::default() }))
     }
 
     #[test]
@@ -293,7 +284,8 @@ mod tests {
     #[test]
     fn hints_respect_context_from_environment() {
         let (_dir, caller) = caller(Some("local"), &[]);
-        let caller = HintCompleter::new(&caller.state_dir, Vec::new(), Some("stage".to_owned()));
+        let environment = HintEnvironment { context_variable: Some("stage".to_owned()), ..HintEnvironment::default() };
+        let caller = HintCompleter::new(grammar, &caller.state_dir, environment);
         assert_eq!(caller.complete_for(Some("stage"), "kvctl kv get x"), "kvctl kv get x");
         assert_eq!(caller.complete_for(Some("local"), "kvctl node list"), "kvctl --context local node list");
     }

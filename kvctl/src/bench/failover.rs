@@ -82,7 +82,3 @@ impl FailoverClient {
         self.current = (self.current + 1 + self.rng.random_range(0..others)) % self.targets.len();
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::FailoverClient as Roamer;

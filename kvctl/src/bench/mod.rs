@@ -12,7 +12,3 @@ pub mod report;
 pub mod usage;
 
 pub use load::{connection, keys};
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{failover as roaming, usage as server};

@@ -217,13 +217,6 @@ fn row(run: &BenchRun, operation: &str, latencies: &LatencySummary) -> [String; 
     ]
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    BenchRun as Run, LatencySummary as Latencies, LongestGaps as Gaps, NodeUsageReport as Node,
-    ServerUsageReport as Server,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;

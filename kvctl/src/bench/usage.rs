@@ -4,12 +4,15 @@
 
 use std::time::Duration;
 
-use crate::provider::local::process::{ProcStat, ProcessRecord, ProcessStatus, TICKS_PER_SECOND, resident_bytes};
+use procfs_core::process::Stat;
+
+use crate::proc_files;
+use crate::provider::local::process::{ProcessRecord, ProcessStatus};
 
 /// The resource usage of the node processes at one moment.
 #[derive(Debug, Clone)]
 pub struct UsageSnapshot {
-    nodes: Vec<(String, ProcessRecord, ProcStat)>,
+    nodes: Vec<(String, ProcessRecord, Stat)>,
 }
 
 /// The resource usage of one node.
@@ -30,7 +33,7 @@ impl UsageSnapshot {
             if !matches!(record.presence(), ProcessStatus::Runs { .. }) {
                 return None;
             }
-            let stat = ProcStat::of(record.pid)?;
+            let stat = proc_files::stat(record.pid)?;
             Some((name.clone(), record.clone(), stat))
         };
         Self { nodes: records.iter().filter_map(observe).collect() }
@@ -39,11 +42,11 @@ impl UsageSnapshot {
     /// Returns the usage since the snapshot. Omits nodes that have exited or restarted since then.
     #[must_use]
     pub fn spent(&self) -> Vec<ProcessUsage> {
-        let spent = |(name, record, before): &(String, ProcessRecord, ProcStat)| {
-            let after = ProcStat::of(record.pid).filter(|after| after.start_ticks == before.start_ticks)?;
-            let ticks = after.busy_ticks.saturating_sub(before.busy_ticks);
-            let processor = Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND);
-            Some(ProcessUsage { node: name.clone(), processor, resident_bytes: resident_bytes(record.pid)? })
+        let spent = |(name, record, before): &(String, ProcessRecord, Stat)| {
+            let after = proc_files::stat(record.pid).filter(|after| after.starttime == before.starttime)?;
+            let processor = cpu_time(&after).saturating_sub(cpu_time(before));
+            let resident_bytes = proc_files::status(record.pid)?.vmrss? * 1024;
+            Some(ProcessUsage { node: name.clone(), processor, resident_bytes })
         };
         self.nodes.iter().filter_map(spent).collect()
     }
@@ -52,10 +55,9 @@ impl UsageSnapshot {
 /// Returns the CPU time of this process so far.
 #[must_use]
 pub fn own_cpu_time() -> Duration {
-    let ticks = ProcStat::of(std::process::id()).map_or(0, |stat| stat.busy_ticks);
-    Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND)
+    proc_files::stat("self").map_or(Duration::ZERO, |stat| cpu_time(&stat))
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ProcessUsage as Spent, UsageSnapshot as Snapshot, own_cpu_time as own_processor};
+fn cpu_time(stat: &Stat) -> Duration {
+    proc_files::duration_of_ticks(stat.utime + stat.stime)
+}

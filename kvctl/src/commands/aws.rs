@@ -8,7 +8,6 @@ use infra::desired::{MAX_POLICY_LENGTH, PolicyPart, writes_unbounded_roles};
 
 use crate::cluster::aws_target;
 use crate::cluster::dispatch::Target;
-pub use crate::compat::commands::run_aws as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -74,7 +73,7 @@ pub struct PolicyArgs {
     /// Print one of the least-privilege policies [default: one policy for every command]
     #[arg(long, value_enum, conflicts_with = "role")]
     part: Option<PolicyPartArg>,
-    /// Also allow the key of `cluster share --kms-key`, and the secrets that release 0.3.0 shared
+    /// Also allow the key of `cluster share --kms-key`, and secrets that were shared in Parameter Store
     #[arg(long)]
     pub shared: bool,
     /// Print the policy that an existing role needs instead
@@ -89,7 +88,7 @@ pub struct PolicyArgs {
 ///
 /// # Errors
 /// The cluster is not known, or the file cannot be read.
-pub(crate) fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) fn run(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let Command::Policy(args) = command;
     let target = aws_target::resolve(session, &target.request)?;
     let policy = match args.role {
@@ -133,7 +132,3 @@ fn operator_policy(session: &Session, target: &aws_target::AwsTarget, args: &Pol
 
     policy
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::PolicyArgs as Policy;

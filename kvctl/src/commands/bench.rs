@@ -154,7 +154,3 @@ fn show(
         OutputMode::Table => session.ui.line(report::render(runs)),
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::BenchArgs as Bench;

@@ -5,7 +5,6 @@
 use crate::cluster::credentials::{renewal, trust};
 use crate::cluster::dispatch::{ClusterHandle, Target};
 pub use crate::cluster::health::certificates::{CertificateExpiry, WARN_DAYS, read_expiries};
-pub use crate::compat::commands::run_certs as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -61,7 +60,7 @@ pub struct CertsRenewArgs {
 ///
 /// # Errors
 /// There is no such cluster or node, or a file cannot be written.
-pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     match command {
         Command::Show => {
             let cluster = ClusterHandle::find(session, target)?;
@@ -100,7 +99,3 @@ fn table_row(certificate: &CertificateExpiry) -> [String; 3] {
     };
     [certificate.of.clone(), state, certificate.file.clone()]
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{CertificateExpiry as Row, CertsRenewArgs as Renew, read_expiries as rows};

@@ -62,10 +62,6 @@ fn format_result(node: &NodeCompaction) -> String {
     )
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::CompactArgs as Compact;
-
 #[cfg(test)]
 mod tests {
     use super::*;

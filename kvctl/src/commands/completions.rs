@@ -135,10 +135,6 @@ async fn list_nodes_with_zones(session: &Session) -> Result<Vec<(String, String)
     Ok(nodes.iter().map(|node| (node.name.to_string(), node.zone.to_string())).collect())
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{CompleteArgs as Complete, CompletionsArgs as Completions};
-
 #[cfg(test)]
 mod tests {
     use clap_complete::Shell;

@@ -146,7 +146,3 @@ fn list(session: &Session, contexts: &Contexts) -> Result<(), CommandError> {
     session.ui.line(draw_table(["", "context", "provider", "endpoints"], &rows))?;
     contexts::note_override(session)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ContextAddArgs as Add, ContextNameArgs as Name, ContextShowArgs as Named};

@@ -6,7 +6,6 @@ use serde_json::json;
 
 use crate::cluster::dispatch::{self, Target};
 use crate::cluster::health::dashboard;
-pub use crate::compat::commands::run_dashboard as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -28,11 +27,7 @@ pub struct DashboardArgs {
 ///
 /// # Errors
 /// The cluster is unknown or unreachable from here, or the port is in use.
-pub(crate) async fn run_on(
-    session: &Session,
-    target: &Target,
-    dashboard: &DashboardArgs,
-) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: &Target, dashboard: &DashboardArgs) -> Result<Exit, CommandError> {
     if dashboard.prometheus {
         let any_free_port = 0;
         return dispatch::open_prometheus(session, target, dashboard.port.unwrap_or(any_free_port)).await;
@@ -57,7 +52,3 @@ fn print_link(session: &Session, cluster: &str, link: &str) -> Result<(), Comman
     session.ui.note("the link works once, within five minutes; Ctrl-C stops the dashboard");
     Ok(())
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::DashboardArgs as Dashboard;

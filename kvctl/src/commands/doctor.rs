@@ -64,7 +64,3 @@ fn print_checks(session: &Session, checks: &[DoctorCheck]) -> Result<(), Command
     }
     Ok(())
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::DoctorArgs as Doctor;

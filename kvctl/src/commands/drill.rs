@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::cluster::dispatch::{self, Target};
-pub use crate::compat::commands::run_drill as run;
 use crate::drill::pause::PauseReport;
 use crate::drill::phases::{DrillPhases, PhaseStats};
 use crate::drill::verdict::DrillVerdict;
@@ -65,7 +64,7 @@ pub struct DrillArgs {
 ///
 /// # Errors
 /// There is no such cluster, zone or node; keys would lose their quorum; or another operator holds the lease.
-pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let (scenario, drill) = match command {
         Command::ZoneLoss(drill) => (DrillScenario::ZoneLoss, drill),
         Command::NodeLoss(drill) => (DrillScenario::NodeLoss, drill),
@@ -190,7 +189,3 @@ fn phase_row((label, phase): (&str, &PhaseStats)) -> [String; 6] {
         format!("{longest_stall_millis:.0}"),
     ]
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::DrillArgs as Drill;

@@ -75,10 +75,6 @@ fn render_explanation(explanation: &Explanation) -> String {
     )
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ExplainArgs as Explain;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,8 +15,8 @@ pub struct HelmHookArgs {
     job: HookJob,
     /// The release, as JSON
     release: String,
-    /// The chart runs a reconciler
-    // A flag instead of a JSON field, so that an image without a reconciler fails before anything is changed.
+    /// Has no effect
+    // The chart sends it, because it can run the image of 0.8.0, which needs it.
     #[arg(long)]
     with_reconciler: bool,
 }
@@ -29,12 +29,11 @@ enum HookJob {
 }
 
 pub(super) async fn run(session: &Session, args: &HelmHookArgs) -> Result<Exit, CommandError> {
-    let mut release: Release = serde_json::from_str(&args.release).map_err(|error| {
+    let release: Release = serde_json::from_str(&args.release).map_err(|error| {
         CommandError::usage("cannot read the chart's description of the release")
             .because(&error)
             .hint("use the chart and the image of the same version")
     })?;
-    release.has_reconciler = args.with_reconciler;
     match args.job {
         HookJob::Prepare => jobs::prepare(session, &release).await?,
         HookJob::Rollout => jobs::roll_out(session, &release).await?,

@@ -4,7 +4,6 @@
 //! contents. Ansible needs an executable that it can call with just `--list`, which `--script` generates.
 
 use crate::cluster::dispatch::{ClusterHandle, Target};
-pub use crate::compat::commands::run_inventory as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -30,7 +29,7 @@ pub struct InventoryArgs {
 ///
 /// # Errors
 /// This machine knows no such cluster or host.
-pub(crate) fn run_on(session: &Session, target: &Target, command: &InventoryArgs) -> Result<Exit, CommandError> {
+pub(crate) fn run(session: &Session, target: &Target, command: &InventoryArgs) -> Result<Exit, CommandError> {
     let handle = ClusterHandle::recorded(session, target)?;
     let cluster = handle.dir().cluster();
     let inventory = handle.inventory();
@@ -65,7 +64,3 @@ fn render_inventory_script(session: &Session, cluster: &str) -> Result<String, C
         line.join(" ")
     ))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::InventoryArgs as Inventory;

@@ -53,7 +53,3 @@ pub(super) async fn run(session: &Session, args: &LockArgs) -> Result<u8, Comman
     let LockArgs { ttl, wait, linger, .. } = *args;
     lock::run(session, &LockedCommand { name: args.name.as_bytes(), ttl, wait, linger, program, arguments }).await
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::LockArgs as Lock;

@@ -6,7 +6,6 @@ use serde_json::Value;
 
 use crate::cluster::dispatch::{self, Target};
 use crate::cluster::logs::{LogLine, LogOptions};
-pub use crate::compat::commands::run_logs as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -35,7 +34,7 @@ pub struct LogsArgs {
 ///
 /// # Errors
 /// There is no such cluster or node.
-pub(crate) async fn run_on(session: &Session, target: &Target, logs: &LogsArgs) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: &Target, logs: &LogsArgs) -> Result<Exit, CommandError> {
     let options = LogOptions { nodes: logs.node.clone(), tail: logs.tail, follow: logs.follow, audit: logs.audit };
     let print = |line: &LogLine| {
         session.ui.line(render(session, line))?;
@@ -70,10 +69,6 @@ fn format_record(object: &serde_json::Map<String, Value>) -> String {
     }
     line
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::LogsArgs as Logs;
 
 #[cfg(test)]
 mod tests {

@@ -34,7 +34,3 @@ pub fn run(session: &Session, man: &ManArgs) -> Result<Exit, CommandError> {
     session.ui.bytes(&text)?;
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ManArgs as Man;

@@ -9,14 +9,12 @@ pub mod cluster;
 pub mod compact;
 pub mod compare;
 pub mod completions;
-#[doc(hidden)]
 pub mod consul_proxy;
 pub mod context;
 pub mod dashboard;
 pub mod doctor;
 pub mod drill;
 pub mod explain;
-#[doc(hidden)]
 pub mod helm_hook;
 pub mod inventory;
 
@@ -31,7 +29,6 @@ pub mod repair;
 pub mod ring;
 pub mod rolling_restart;
 pub mod terraform;
-#[doc(hidden)]
 pub mod tfstate;
 pub mod token;
 pub mod verify;
@@ -46,20 +43,9 @@ use crate::exit_code::Exit;
 use crate::provider::local::process;
 use crate::session::Session;
 
-/// Selects the cluster of a command, and runs it.
-pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
-    let mut session = session.clone();
-    let target = CommandProperties::of(command).select_target(&mut session)?;
-    run_on(&session, target.as_ref(), command).await
-}
-
 /// Opens the tunnels that a command needs, and runs it. Commands that only call the API reach the target through the
 /// session's clients.
-pub(crate) async fn run_on(
-    session: &Session,
-    target: Option<&Target>,
-    command: &Command,
-) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: Option<&Target>, command: &Command) -> Result<Exit, CommandError> {
     properties::unmanaged::refuse_with_alternatives(target, command)?;
 
     // Keeps the tunnels open until the command finishes.
@@ -81,7 +67,7 @@ pub(crate) async fn run_on(
 
 async fn run_prepared(session: &Session, target: Option<&Target>, command: &Command) -> Result<Exit, CommandError> {
     match command {
-        Command::Cluster(command) => cluster::run_on(session, target, command).await,
+        Command::Cluster(command) => cluster::run(session, target, command).await,
         Command::Kv(command) => kv::run(session, command).await,
         Command::Lock(args) => {
             lock::run(session, args).await.map(|code| if code == 0 { Exit::Ok } else { Exit::Error })
@@ -91,26 +77,26 @@ async fn run_prepared(session: &Session, target: Option<&Target>, command: &Comm
         Command::Restore(restore) => kv::backup::restore::run(session, restore).await,
         Command::Repair(args) => repair::run(session, args).await,
         Command::Compact(args) => compact::run(session, args).await,
-        Command::Node(command) => node::run_on(session, Target::declared(target), command).await,
+        Command::Node(command) => node::run(session, Target::declared(target), command).await,
         Command::Ring(command) => ring::run(session, command).await,
-        Command::RollingRestart(args) => rolling_restart::run_on(session, Target::declared(target), args).await,
+        Command::RollingRestart(args) => rolling_restart::run(session, Target::declared(target), args).await,
         Command::Top(top) => cluster::top::run(session, top).await,
-        Command::Dashboard(dashboard) => dashboard::run_on(session, Target::declared(target), dashboard).await,
-        Command::Monitoring(args) => monitoring::run_on(session, Target::declared(target), args),
-        Command::Logs(logs) => logs::run_on(session, Target::declared(target), logs).await,
-        Command::Terraform(command) => terraform::run_on(session, Target::declared(target), command).await,
+        Command::Dashboard(dashboard) => dashboard::run(session, Target::declared(target), dashboard).await,
+        Command::Monitoring(args) => monitoring::run(session, Target::declared(target), args),
+        Command::Logs(logs) => logs::run(session, Target::declared(target), logs).await,
+        Command::Terraform(command) => terraform::run(session, Target::declared(target), command).await,
         Command::Tfstate(command) => tfstate::run(session, command).await,
         Command::ConsulProxy(args) => consul_proxy::run(session, args).await,
-        Command::Token(command) => token::run_on(session, Target::declared(target), command).await,
-        Command::Certs(command) => certs::run_on(session, Target::declared(target), command).await,
-        Command::Aws(command) => aws::run_on(session, Target::declared(target), command),
-        Command::Inventory(inventory) => inventory::run_on(session, Target::declared(target), inventory),
+        Command::Token(command) => token::run(session, Target::declared(target), command).await,
+        Command::Certs(command) => certs::run(session, Target::declared(target), command).await,
+        Command::Aws(command) => aws::run(session, Target::declared(target), command),
+        Command::Inventory(inventory) => inventory::run(session, Target::declared(target), inventory),
         Command::Context(command) => context::run(session, command).await,
-        Command::Verify(verify) => verify::run_on(session, target, verify).await,
-        Command::Compare(command) => compare::run_on(session, Target::declared(target), command).await,
+        Command::Verify(verify) => verify::run(session, target, verify).await,
+        Command::Compare(command) => compare::run(session, Target::declared(target), command).await,
         Command::Explain(explain) => explain::run(session, explain),
         Command::Bench(bench) => bench::run(session, bench).await,
-        Command::Drill(command) => drill::run_on(session, Target::declared(target), command).await,
+        Command::Drill(command) => drill::run(session, Target::declared(target), command).await,
         Command::Doctor(doctor) => doctor::run(session, doctor).await,
         Command::Completions(completions) => completions::run(session, completions),
         Command::Man(man) => man::run(session, man),
@@ -144,10 +130,6 @@ pub fn detach(command: &Detach) -> CommandError {
     let error = process::detach(&command.program, &command.arguments);
     CommandError::failed(format!("cannot execute {}", command.program.display())).because(&error)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::is_read_only_command as only_reads;
 
 #[cfg(test)]
 mod tests {

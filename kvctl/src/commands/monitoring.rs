@@ -7,7 +7,6 @@ use std::path::PathBuf;
 
 use crate::cluster::dispatch::Target;
 use crate::cluster::monitoring::{self, CONFIGURATION_FILE, DASHBOARD_FILE, TOKEN_FILE};
-pub use crate::compat::commands::run_monitoring as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -25,7 +24,7 @@ pub struct MonitoringArgs {
 ///
 /// # Errors
 /// The cluster is not managed from this machine, or the directory cannot be written.
-pub(crate) fn run_on(session: &Session, target: &Target, command: &MonitoringArgs) -> Result<Exit, CommandError> {
+pub(crate) fn run(session: &Session, target: &Target, command: &MonitoringArgs) -> Result<Exit, CommandError> {
     let written = monitoring::write(session, target, &command.folder)?;
     if session.is_machine_readable() {
         session.ui.json(&written)?;
@@ -42,7 +41,3 @@ pub(crate) fn run_on(session: &Session, target: &Target, command: &MonitoringArg
     session.ui.outcome(text)?;
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::MonitoringArgs as Monitoring;

@@ -55,10 +55,6 @@ fn incomplete_note(down: &[String]) -> String {
     format!("{subject} down and could not be compared; when all nodes are up, run: kvctl repair")
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::RepairArgs as Repair;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,6 @@ use std::time::Duration;
 use infra::topology::{NodeName, ZoneName};
 
 use crate::cluster::dispatch::{self, ClusterArguments, Target};
-pub use crate::compat::commands::run_rolling_restart as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::rolling::change::{HostPatch, RollChange};
@@ -146,11 +145,7 @@ impl RolloutArgs {
 ///
 /// # Errors
 /// There is no such cluster, or its files cannot be used. A refused or stopped roll is an exit code, not an error.
-pub(crate) async fn run_on(
-    session: &Session,
-    target: &Target,
-    args: &RollingRestartArgs,
-) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: &Target, args: &RollingRestartArgs) -> Result<Exit, CommandError> {
     let options = RollOptions {
         purpose: RollPurpose::RollingRestart,
         nodes: args.nodes.clone(),
@@ -168,7 +163,3 @@ pub(crate) async fn run_on(
     };
     dispatch::rolling_restart(session, target, &options).await
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{RollingRestartArgs as RollingRestart, RolloutArgs as Desired};

@@ -9,7 +9,6 @@ use clap::Args;
 
 use crate::cluster::dispatch::{self, ClusterArguments, Target};
 use crate::cluster::options::{TerraformOptions, TerraformStep};
-pub use crate::compat::commands::run_terraform as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -155,7 +154,7 @@ pub struct TerraformUnlockArgs {
 }
 
 /// Runs `kvctl terraform`.
-pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let common_flags = match command {
         Command::Vars(args) => &args.which,
         Command::Bootstrap(args) => &args.which,
@@ -184,11 +183,3 @@ pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command
     let options = TerraformOptions { terraform: common_flags.terraform.clone(), step };
     dispatch::terraform(session, target, &options).await
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    TerraformApplyArgs as Apply, TerraformBootstrapArgs as Bootstrap, TerraformCommonArgs as Which,
-    TerraformDestroyArgs as Destroy, TerraformPlanArgs as Plan, TerraformUnlockArgs as Unlock,
-    TerraformVarsArgs as Vars,
-};

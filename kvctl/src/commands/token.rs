@@ -12,7 +12,6 @@ use serde::Serialize;
 use crate::cluster::credentials::rotation::{self, NewExpiry, TokenRotation};
 use crate::cluster::credentials::tokens::{self, NewToken};
 use crate::cluster::dispatch::Target;
-pub use crate::compat::commands::run_token as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -166,7 +165,7 @@ struct CreatedTokenJson<'a> {
 ///
 /// # Errors
 /// There is no such cluster or token, or the file cannot be written.
-pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let reveal = &|name: &str, role: Role, token: &Token| show(session, name, role, token);
     match *command {
         Command::Create(TokenCreateArgs { ref name, role, ref prefix, ref expires, rate, pacing, dry_run }) => {
@@ -258,7 +257,3 @@ fn cells_with_limits(row: TokenRow) -> [String; 5] {
 fn keys_cell(prefix: Option<String>) -> String {
     prefix.map_or_else(|| "all".to_owned(), |prefix| format!("{prefix:?}…"))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{TokenCreateArgs as Create, TokenRevokeArgs as Revoke, TokenRotateArgs as Rotate};

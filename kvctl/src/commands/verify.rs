@@ -13,7 +13,6 @@ use infra::verify::finding::Severity;
 use crate::cluster::dispatch::{self, ClusterArguments, Target};
 use crate::cluster::layout::Provider;
 use crate::cluster::verify::{FailureThreshold, Input, VerifyOptions, print_failure_event};
-pub use crate::compat::commands::run_verify as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -36,7 +35,6 @@ pub struct VerifyArgs {
     /// JSON implies --all-groups [default: the cluster of the context, else as for other commands]
     pub name: Option<String>,
     #[arg(skip)]
-    #[doc(hidden)]
     pub suggests_clusters: bool,
     /// Specification file to check against [default: the one last applied by `cluster up`, else the reference network]
     #[arg(short, long, value_name = "CLUSTER.YAML")]
@@ -50,13 +48,10 @@ pub struct VerifyArgs {
     /// cluster.yaml alone [default: live or local, depending on the cluster]
     #[arg(long, num_args = 1..=2, value_names = ["SOURCE", "FILE"])]
     pub from: Vec<String>,
-    // This must precede `fail_on`, because clap removes each value that it reads.
-    #[command(flatten)]
-    #[doc(hidden)]
-    pub fail_on_given: FailOnGiven,
     /// Lowest severity that causes exit code 10. If given with --all-groups, it also applies to unknown rules
-    #[arg(long, value_enum, value_name = "SEVERITY", default_value_t = SeverityArg::Low)]
-    pub fail_on: SeverityArg,
+    /// [default: low]
+    #[arg(long, value_enum, value_name = "SEVERITY")]
+    pub fail_on: Option<SeverityArg>,
     /// Ignore the findings in this file, written by --write-baseline
     #[arg(long, value_name = "FILE")]
     pub baseline: Option<PathBuf>,
@@ -68,7 +63,6 @@ pub struct VerifyArgs {
     pub save_snapshot: Option<PathBuf>,
     /// Draw the network of a cluster in AWS, with its traffic and findings, as an SVG file
     #[arg(long, value_name = "FILE.SVG", conflicts_with_all = ["watch", "fix", "undo", "any_groups"])]
-    #[doc(hidden)]
     pub diagram: Option<PathBuf>,
     /// Check repeatedly and report changes until interrupted
     #[arg(long)]
@@ -98,16 +92,13 @@ pub struct VerifyArgs {
     pub all_groups: bool,
     /// Like --all-groups, but list what a Terraform plan opens and closes, and fail only on new openings
     #[arg(long, conflicts_with_all = ["fix", "undo", "probe", "save_snapshot", "watch", "write_baseline"])]
-    #[doc(hidden)]
     pub changes: bool,
     /// Directory of the Terraform configuration, for --all-groups and --changes [default: that of the plan or state,
     /// else the current one]
     #[arg(long, value_name = "DIR", requires = "any_groups_or_file")]
-    #[doc(hidden)]
     pub source_dir: Option<PathBuf>,
     /// Report what a plan does not show as unknown: security groups of other stacks, and rules that -target may have left out
     #[arg(long, requires = "any_groups_or_file")]
-    #[doc(hidden)]
     pub strict: bool,
     /// Region for --all-groups [default: from the file, AWS_REGION or the profile]
     #[arg(long, requires = "all_groups")]
@@ -120,31 +111,6 @@ impl VerifyArgs {
         let input = parse_source(&self.from).unwrap_or(None);
         ClusterArguments::new(self.name.as_deref(), self.file.as_deref(), self.provider)
             .verifying(input.as_ref(), self.what.topic())
-    }
-}
-
-/// Whether `--fail-on` is on the command line. The released field looks the same for its default.
-#[doc(hidden)]
-#[derive(Debug, Default)]
-pub struct FailOnGiven(bool);
-
-impl clap::FromArgMatches for FailOnGiven {
-    fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
-        Ok(Self(matches.value_source("fail_on") == Some(clap::parser::ValueSource::CommandLine)))
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(matches).map(|given| *self = given)
-    }
-}
-
-impl clap::Args for FailOnGiven {
-    fn augment_args(command: clap::Command) -> clap::Command {
-        command
-    }
-
-    fn augment_args_for_update(command: clap::Command) -> clap::Command {
-        command
     }
 }
 
@@ -226,11 +192,7 @@ impl From<SeverityArg> for Severity {
 /// # Errors
 /// The command line or a file is invalid (exit 2), the credentials are rejected (exit 15), or the source cannot be
 /// read.
-pub(crate) async fn run_on(
-    session: &Session,
-    target: Option<&Target>,
-    verify: &VerifyArgs,
-) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: Option<&Target>, verify: &VerifyArgs) -> Result<Exit, CommandError> {
     let result = observe_and_report(session, target, verify).await;
     if let Err(error) = &result {
         // A stream of JSON lines needs its `end` event even if there is no report.
@@ -249,7 +211,10 @@ async fn observe_and_report(
         topic: verify.what.topic(),
         file: verify.file.clone(),
         provider: verify.provider,
-        fail_on: FailureThreshold { severity: verify.fail_on.into(), is_explicit: verify.fail_on_given.0 },
+        fail_on: FailureThreshold {
+            severity: verify.fail_on.unwrap_or(SeverityArg::Low).into(),
+            is_explicit: verify.fail_on.is_some(),
+        },
         baseline: verify.baseline.clone(),
         write_baseline: verify.write_baseline.clone(),
         save_snapshot: verify.save_snapshot.clone(),
@@ -305,7 +270,3 @@ fn parse_source(args: &[String]) -> Result<Option<Input>, CommandError> {
     };
     Ok(Some(from))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{SeverityArg as Threshold, TopicArg as What, VerifyArgs as Verify};

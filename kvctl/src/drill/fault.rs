@@ -34,7 +34,3 @@ pub trait FaultInjector: RollDriver {
     /// waiting.
     fn repair(&self) -> impl Future<Output = Result<(), ActionError>>;
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{DrillFault as Fault, FaultInjector as Breaking};

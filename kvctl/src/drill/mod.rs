@@ -8,7 +8,3 @@ pub mod fault;
 pub(crate) mod pause;
 pub mod phases;
 pub mod verdict;
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::phases as measured;

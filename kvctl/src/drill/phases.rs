@@ -130,10 +130,6 @@ fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{DrillPhases as Phases, DrillTimeline as Moments, PhaseStats as Phase, RequestSample as Sample};
-
 #[cfg(test)]
 mod tests {
     use super::*;

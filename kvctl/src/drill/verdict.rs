@@ -82,10 +82,6 @@ fn describe_disruptions(phase: &PhaseStats, when: &str, excused_writes: usize) -
     reasons
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{DrillVerdict as Verdict, UNCONFIRMED_WRITE as UNCONFIRMED, evaluate as judge};
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

@@ -51,7 +51,7 @@ fn execute(mut cli: Cli) -> Result<ExitCode, CommandError> {
         waive_token(&mut cli.global, &environment.reach);
     }
     let settings = Settings::resolve(&cli.global, &environment)?;
-    let mut session = Session::with_grammar(cli::grammar, settings);
+    let mut session = Session::new(cli::grammar, settings);
 
     // `lock` passes signals on to its job instead of stopping.
     if let Command::Lock(lock) = &cli.command
@@ -95,7 +95,7 @@ fn run_until_aborted(session: &Session, target: Option<&Target>, command: &Comma
 
     let shows_idle_notice = session.settings.terminal && !session.settings.quiet && !properties.may_be_silent;
     let target_to_lock = if properties.effect.takes_lock() { target } else { None };
-    let run = async || commands::run_on(session, target, command).await;
+    let run = async || commands::run(session, target, command).await;
 
     let mut cleanup_guard = None;
     let result = start_runtime()?.block_on(async {

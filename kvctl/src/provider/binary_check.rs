@@ -68,10 +68,6 @@ fn incompatibility(binary: BinaryRequirements, machine: &MachinePlatform, name: 
     (required > installed).then(|| format!("{name}: the program needs glibc {required}, the machine has {installed}"))
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::MachinePlatform as Machine;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,6 +12,8 @@ use crate::state::Error;
 
 /// Buffer size for hashing.
 const READ_BLOCK: usize = 1024 * 1024;
+/// No program or settings file is this long, but a device such as `/dev/zero` would never end.
+const MAX_HASHED_BYTES: u64 = 4 << 30;
 
 /// The digest of a file in lower-case hexadecimal.
 ///
@@ -19,7 +21,7 @@ const READ_BLOCK: usize = 1024 * 1024;
 /// The file cannot be read.
 pub fn sha256(path: &Path) -> Result<String, Error> {
     let failed = |source| Error::Io { action: "read", path: path.to_owned(), source };
-    let mut file = File::open(path).map_err(failed)?;
+    let mut file = File::open(path).map_err(failed)?.take(MAX_HASHED_BYTES);
     let mut hash = Sha256::new();
     let mut block = vec![0; READ_BLOCK];
     loop {

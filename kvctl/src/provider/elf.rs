@@ -197,10 +197,6 @@ fn newest_glibc(versions: &[u8], names: &[u8]) -> Result<Option<Glibc>, ()> {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{Architecture as Processor, BinaryRequirements as Program, ElfError as Strange};
-
 #[cfg(test)]
 #[path = "elf_tests.rs"]
 pub(super) mod tests;

@@ -75,10 +75,6 @@ fn is_safe_relative_path(line: &str) -> bool {
     !line.is_empty() && !line.starts_with('/') && line.split('/').all(|part| !part.is_empty() && part != "..")
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::write_if_changed as put;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -22,7 +22,3 @@ pub mod nodes;
 pub(crate) mod saved_plan;
 #[cfg(feature = "aws")]
 pub mod terraform;
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{binary_check as fit, embedded as carried};

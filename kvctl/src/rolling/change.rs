@@ -19,7 +19,6 @@ pub struct RollChange {
 }
 
 /// Work on a node's host while the node is stopped. It is not part of [`RollChange`], because it cannot be rolled back.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HostPatch {
@@ -30,7 +29,6 @@ pub struct HostPatch {
 }
 
 /// How far a host has got with its patch.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PatchState {
     /// The command has succeeded, and the host has rebooted if it had to.
@@ -52,7 +50,3 @@ pub enum ChangeSide {
     /// Roll back to the state before the change.
     Old,
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ChangeSide as Side, RollChange as Change};

@@ -39,7 +39,6 @@ pub enum RollAction {
 }
 
 /// The result of checking a change without applying it.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeCheck {
     Accepted,
@@ -100,29 +99,6 @@ impl OperatorLease {
     }
 }
 
-/// The basis on which a lease counts as granted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LeaseBasis {
-    /// A majority of the nodes that support leases granted it.
-    Majority,
-    /// No node supports leases, so only the provider's own lock excludes other operators.
-    NobodyKnows,
-}
-
-impl LeaseBasis {
-    /// Returns a warning if the lease does not exclude other machines.
-    #[must_use]
-    pub fn warning(self) -> Option<&'static str> {
-        match self {
-            Self::Majority => None,
-            Self::NobodyKnows => Some(
-                "the nodes' release has no leases, so the lock covers only this machine; \
-                 make sure that nobody changes the cluster from elsewhere",
-            ),
-        }
-    }
-}
-
 /// The reason why the operator lease was not granted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseRefused {
@@ -143,11 +119,9 @@ pub enum LeaseRefused {
     },
     /// Some nodes granted the lease, and others name a holder who has no majority either. A node that was down when a
     /// command ended keeps that command's lease in this way.
-    #[doc(hidden)]
     #[error("{holder} holds this cluster's maintenance lease until {until}")]
     HeldByMinority { holder: String, until: String },
     /// This machine's lock of the cluster cannot be used.
-    #[doc(hidden)]
     #[error("{why}")]
     Lock { why: String },
 }
@@ -167,19 +141,13 @@ pub trait RollDriver {
     /// Executes an action to completion.
     fn perform(&self, action: &RollAction) -> impl Future<Output = Result<(), ActionError>>;
 
-    /// Acquires or renews the lease. Nodes of a release without leases do not block it: they cannot have granted it to
-    /// another operator, and an upgrade must be able to start.
-    fn lease(
-        &self,
-        lease: &OperatorLease,
-        duration: Duration,
-    ) -> impl Future<Output = Result<LeaseBasis, LeaseRefused>>;
+    /// Acquires or renews the lease.
+    fn lease(&self, lease: &OperatorLease, duration: Duration) -> impl Future<Output = Result<(), LeaseRefused>>;
 
     /// Releases the lease. Where that fails, it expires.
     fn release(&self, lease: &OperatorLease) -> impl Future<Output = ()>;
 
     /// Releases one node's grant of the lease. Where that fails, it expires.
-    #[doc(hidden)]
     fn release_on(&self, _node: &str, _lease: &OperatorLease) -> impl Future<Output = ()> {
         async {}
     }
@@ -188,32 +156,22 @@ pub trait RollDriver {
     fn nodes(&self) -> Vec<NodeName>;
 
     /// Checks a change for the nodes of a roll, of which the first is the canary. It changes no node.
-    #[doc(hidden)]
     fn check(&self, _change: &RollChange, _nodes: &[NodeName]) -> impl Future<Output = ChangeCheck> {
         async { ChangeCheck::Unchecked("the change, because this provider has no check".to_owned()) }
     }
 
     /// Reads the shared settings of each node.
-    #[doc(hidden)]
     fn settings(&self) -> impl Future<Output = ObservedSettings> {
         async { ObservedSettings::new() }
     }
 
     /// Returns the binary that a plain restart would give each node, where that need not be the running one.
-    #[doc(hidden)]
     fn next_binaries(&self) -> BTreeMap<NodeName, PathBuf> {
         BTreeMap::new()
     }
 
     /// Waits until a node's host has finished its patch, at most for the driver's timeout.
-    #[doc(hidden)]
     fn patch_state(&self, node: &NodeName) -> impl Future<Output = PatchState> {
         async { PatchState::Failed(ActionError::cannot_patch(node.as_str()).reason) }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ActionError as Failed, LeaseBasis as Ground, OperatorLease as Lease, RollAction as Action, RollDriver as Driver,
-};

@@ -108,7 +108,3 @@ impl std::fmt::Display for RollOutcome {
         }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{RollEvent as Event, RollEventKind as News, RollOutcome as End};

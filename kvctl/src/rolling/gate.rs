@@ -67,8 +67,6 @@ impl RollGate {
 pub(super) enum DrainBlocker {
     /// The load balancer still sends requests to the node. This always blocks the restart.
     StillInService,
-    /// The load balancer is draining the node, which does not report its requests in flight.
-    Deregistering,
     /// This many requests are in flight. Clients that ignore the drain are eventually disconnected.
     Requests(u64),
 }
@@ -86,9 +84,7 @@ pub(super) fn drain_blocker(batch: &RestartBatch, observation: &ClusterObservati
 fn node_drain_blocker(report: &RollNodeReport) -> Option<DrainBlocker> {
     match (&report.balancer, report.in_flight) {
         (Some(TargetState::InService), _) => Some(DrainBlocker::StillInService),
-        // An older release does not report its requests in flight, so the load balancer's drain is awaited instead.
-        (Some(TargetState::Draining), None) => Some(DrainBlocker::Deregistering),
-        (_, Some(requests @ 1..)) => Some(DrainBlocker::Requests(requests)),
+        (_, requests @ 1..) => Some(DrainBlocker::Requests(requests)),
         _ => None,
     }
 }
@@ -197,7 +193,3 @@ fn out_of_service(report: &RollNodeReport) -> Option<String> {
         Some(TargetState::Unhealthy { why }) => Some(format!("the load balancer finds it unhealthy: {why}")),
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{RollGate as Gate, unmet_condition as awaited};

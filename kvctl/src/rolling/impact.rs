@@ -117,7 +117,3 @@ fn build_health_facts(ring: &ObservedRing, names: &[&NodeName], health: &NodeHea
         ..Facts::default()
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{QuorumImpact as Impact, compute_quorum_impact as impact};

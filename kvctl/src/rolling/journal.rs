@@ -27,11 +27,9 @@ pub struct RollJournal {
     pub begun: String,
     pub change: RollChange,
     /// Omitted if there is none, so that earlier releases can resume an ordinary roll.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub patch: Option<HostPatch>,
     /// The time limit of each step. The default is omitted, for the same reason.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Duration>,
     #[serde(rename = "wish")]
@@ -195,13 +193,6 @@ impl BatchNode {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    BatchNode as Held, BatchStage as Stage, JournalOptions as Options, RestartBatch as Batch, RollJournal as Journal,
-};
-
-#[doc(hidden)]
 impl RollJournal {
     pub fn tries(&self) -> bool {
         self.needs_canary()

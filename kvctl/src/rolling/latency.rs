@@ -137,11 +137,6 @@ impl TrafficSummary {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{RequestCounterSnapshot as Counted, TrafficComparison as Judgement, TrafficSummary as Traffic};
-
-#[doc(hidden)]
 impl RequestCounterSnapshot {
     pub fn by(node: NodeName, process: String, latencies: LatencyHistogram) -> Self {
         Self::of_node(node, process, latencies)

@@ -133,7 +133,3 @@ impl RollLimits {
         false
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::RollLimits as Limits;

@@ -32,7 +32,6 @@ pub enum RollDecision {
     /// Save the journal, execute these actions concurrently, then call [`RollMachine::performed`].
     Act(Vec<RollAction>),
     /// Ask the hosts of these nodes for their patches, then call [`RollMachine::checked_patches`].
-    #[doc(hidden)]
     CheckPatches(Vec<NodeName>),
     /// Observe again after this delay.
     Wait(Duration),
@@ -103,13 +102,10 @@ pub struct RollRunSummary {
     /// The nodes, gate and duration of the longest wait.
     pub slowest: Option<(Vec<NodeName>, RollGate, Duration)>,
     /// The nodes that did not respond in the last observation.
-    #[doc(hidden)]
     pub silent: Vec<NodeName>,
     /// Whether a started node cannot serve yet, because too many others are down.
-    #[doc(hidden)]
     pub lacks_quorum: bool,
     /// Whether the run has ended because another command is at work.
-    #[doc(hidden)]
     pub is_contended: bool,
 }
 
@@ -278,7 +274,6 @@ impl RollMachine {
     }
 
     /// Records the results of the last [`RollDecision::CheckPatches`].
-    #[doc(hidden)]
     pub fn checked_patches(&mut self, now: Duration, states: Vec<PatchState>) {
         // A host reports a failure only once, so that comes first.
         let most_urgent = states.into_iter().max_by_key(|state| match state {
@@ -428,7 +423,3 @@ impl RollMachine {
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{RollDecision as Decision, RollMachine as Machine, RollRunSummary as Tally};

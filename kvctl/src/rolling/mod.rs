@@ -22,7 +22,6 @@ pub mod observation;
 pub mod order;
 pub mod reason;
 pub mod safety;
-#[doc(hidden)]
 pub mod settings;
 #[cfg(test)]
 mod simulation;

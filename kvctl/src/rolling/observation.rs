@@ -87,10 +87,10 @@ pub struct RollNodeReport {
     pub draining: bool,
     /// Ring epoch and its hash.
     pub epoch: (u64, String),
-    /// Client requests in flight; `None` if the node's release does not report them.
-    pub in_flight: Option<u64>,
-    /// The node's clock offset from the observer's; `None` if its release does not report the time.
-    pub clock: Option<ClockOffset>,
+    /// Client requests in flight.
+    pub in_flight: u64,
+    /// The node's clock offset from the observer's.
+    pub clock: ClockOffset,
     /// Number of hints that the node holds, by target.
     pub hints: BTreeMap<NodeName, u64>,
     /// Peers to which the node must push whole partitions.
@@ -148,10 +148,3 @@ pub enum TargetState {
     /// The target is registered but not healthy yet.
     Unhealthy { why: String },
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ClusterObservation as Observation, LatencyHistogram as Latencies, NodeObservation as Seen, ObservedPeer as Member,
-    ObservedRing as Ring, RollNodeReport as Report, TargetState as Balanced,
-};

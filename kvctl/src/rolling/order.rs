@@ -127,10 +127,6 @@ pub fn preview(
     (batches, reasons)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{MaxUnavailable as Budget, next_batch as next, preview as foresee, sort_by_zone as arrange};
-
 #[cfg(test)]
 mod tests {
     use super::*;

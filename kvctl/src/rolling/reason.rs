@@ -176,15 +176,3 @@ fn format_epochs(epochs: &[(u64, Vec<NodeName>)]) -> String {
     let reported = epochs.iter().map(|(epoch, nodes)| format!("{} at epoch {epoch}", format_nodes(nodes)));
     reported.collect::<Vec<_>>().join(", ")
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-impl UnsafeReason {
-    pub const fn may_pass(&self) -> bool {
-        self.is_transient()
-    }
-
-    pub fn way_out(&self) -> String {
-        self.remedy()
-    }
-}

@@ -295,8 +295,7 @@ fn skewed_clocks(observation: &ClusterObservation, limits: &RollLimits) -> Vec<U
         return Vec::new();
     }
 
-    let mut offsets: Vec<_> =
-        observation.answering().filter_map(|(node, report)| Some((node, report.clock?))).collect();
+    let mut offsets: Vec<_> = observation.answering().map(|(node, report)| (node, report.clock)).collect();
     offsets.sort_by_key(|(_, clock)| clock.micros);
     let Some((_, median)) = offsets.get(offsets.len() / 2).copied() else { return Vec::new() };
 
@@ -312,10 +311,6 @@ fn skewed_clocks(observation: &ClusterObservation, limits: &RollLimits) -> Vec<U
     }
     reasons
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{NodeHealthSets as Health, SafetyExceptions as Consent, blocking_reasons as forbids};
 
 #[cfg(test)]
 #[path = "safety_tests.rs"]

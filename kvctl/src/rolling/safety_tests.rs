@@ -139,11 +139,11 @@ fn each_unsafe_reason_has_message_and_remedy() {
     );
     check(
         |observation| {
-            for node in ["a1", "a2", "b1"] {
+            for node in ["a1", "a2", "b1", "b2", "c1", "c2"] {
                 let micros = if node == "a1" { -3_200_000 } else { 0 };
                 let uncertainty = std::time::Duration::from_millis(2);
                 node_report_mut(observation, node).clock =
-                    Some(crate::rolling::observation::ClockOffset { micros, uncertainty });
+                    crate::rolling::observation::ClockOffset { micros, uncertainty };
             }
         },
         "the clock of a1 is 3200 ms behind those of the others (± 4 ms), more than 500 ms. \

@@ -187,13 +187,6 @@ pub fn connection_flags(global: &GlobalArgs) -> Vec<(&'static str, String)> {
     flags
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ConnectionEnv as Shell, ConnectionOverrides as Reach, connection_flags as typed, parse_endpoint as endpoint,
-};
-
-#[doc(hidden)]
 impl ConnectionOverrides {
     pub fn over(&self, context: Option<(&str, &ClusterContext)>) -> Result<(String, ClusterContext), CommandError> {
         self.apply_to(context)

@@ -408,11 +408,6 @@ pub fn check_private(path: &Path, suggested_mode: u32) -> Result<(), Error> {
     Ok(())
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ClusterDir as Folder, ClusterLock as Lock, LocalClusterState as Saved, NodeStartConfig as Start};
-
-#[doc(hidden)]
 impl ClusterDir {
     pub fn called(state_dir: &Path, dir_name: &str, cluster: &ClusterName) -> Self {
         Self::with_dir_name(state_dir, dir_name, cluster)

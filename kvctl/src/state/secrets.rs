@@ -379,14 +379,6 @@ pub(crate) fn read_text(path: &Path) -> Result<Option<String>, Error> {
     Ok(Some(text_file::decode_utf8(bytes).map_err(invalid)?))
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    CertificatePaths as NodeFiles, ensure_balancer_certificate as ensure_balancer, ensure_for_nodes as ensure_for,
-    issue_balancer_certificate as issue_balancer, read_tokens as tokens, remove_node_certificate as forget,
-    renew_node_certificate as renew,
-};
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;

@@ -51,7 +51,7 @@ pub struct Ui {
 }
 
 impl Ui {
-    pub(crate) fn with_grammar(grammar: Grammar, settings: &Settings) -> Self {
+    pub(crate) fn new(grammar: Grammar, settings: &Settings) -> Self {
         let Settings { color, quiet, verbose, terminal, interactive, yes, .. } = *settings;
         if let Some(width) = settings.width {
             table::set_terminal_width(width);
@@ -59,7 +59,7 @@ impl Ui {
         command_lines::set_grammar(grammar);
 
         Self {
-            caller: HintCompleter::with_grammar(grammar, &settings.state_dir, settings.hint_environment()),
+            caller: HintCompleter::new(grammar, &settings.state_dir, settings.hint_environment()),
             interruption: Interruption::default(),
             color,
             quiet,
@@ -275,10 +275,6 @@ pub(crate) fn pluralize(number: impl std::fmt::Display, noun: &str) -> String {
     format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{OutputFormat as Form, OutputMode as Output};
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -302,14 +298,15 @@ mod tests {
     fn confirmation_without_terminal_requires_yes() {
         let global = GlobalArgs { state_dir: Some("/s".into()), ..GlobalArgs::default() };
         let settings = Settings::resolve(&global, &Environment::default()).expect("resolved");
-        let refused =
-            Ui::new(&settings).confirm("This deletes all data of stage", "stage").expect_err("nobody can be asked");
+        let refused = Ui::new(crate::cli::grammar, &settings)
+            .confirm("This deletes all data of stage", "stage")
+            .expect_err("nobody can be asked");
         assert_eq!(refused.exit(), Exit::Refused);
         insta::assert_snapshot!(refused.render(), @r"
         error: This deletes all data of stage. There is no terminal to confirm on; add --yes to proceed
                nothing was changed
         ");
-        let consenting = Ui::new(&Settings { yes: true, ..settings });
+        let consenting = Ui::new(crate::cli::grammar, &Settings { yes: true, ..settings });
         assert!(consenting.confirm("This deletes all data of stage", "stage").is_ok());
     }
 

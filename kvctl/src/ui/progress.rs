@@ -140,7 +140,3 @@ impl ProgressTask {
         super::print_stderr(line.trim_end());
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ProgressDisplay as Progress, ProgressTask as Task};

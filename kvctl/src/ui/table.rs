@@ -110,19 +110,7 @@ fn fitting_columns<const COLUMNS: usize>(
 /// Bytes in binary units with one decimal, for example `1.2 MiB`.
 #[must_use]
 pub fn format_bytes(count: u64) -> String {
-    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
-    if count < 1024 {
-        return format!("{count} B");
-    }
-
-    // The size is counted in tenths of `UNITS[unit]`, so the decimal is rounded down.
-    let mut tenths = count.saturating_mul(10) / 1024;
-    let mut unit = 0;
-    while tenths / 10 >= 1024 && unit + 1 < UNITS.len() {
-        tenths /= 1024;
-        unit += 1;
-    }
-    format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
+    bytesize::ByteSize(count).display().iec().to_string()
 }
 
 /// A duration in its largest unit, for example `4m`.
@@ -135,10 +123,6 @@ pub fn format_age(seconds: u64) -> String {
         _ => format!("{}d", seconds / 86_400),
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{draw_ranked_table as table_by, draw_table as table, format_age as age, format_bytes as bytes};
 
 #[cfg(test)]
 mod tests {
@@ -180,7 +164,7 @@ mod tests {
     fn formats_sizes_and_ages() {
         assert_eq!(
             [0, 1023, 1024, 1_300_000, u64::MAX].map(format_bytes),
-            ["0 B", "1023 B", "1.0 KiB", "1.2 MiB", "1638.3 PiB"]
+            ["0 B", "1023 B", "1.0 KiB", "1.2 MiB", "16.0 EiB"]
         );
         assert_eq!([0, 59, 60, 7200, 200_000].map(format_age), ["0s", "59s", "1m", "2h", "2d"]);
     }

@@ -27,7 +27,6 @@ mod operator;
 #[path = "../it/printed_commands.rs"]
 mod printed_commands;
 mod recovery;
-mod released;
 mod remote;
 mod signals;
 mod steps;
@@ -122,12 +121,6 @@ fn data_script_finds_the_store_and_touches_no_other_file() {
 #[ignore = "deep: hosts"]
 fn deletion_names_the_data_on_a_missing_disk() {
     run_on(&occupied::MACHINES, occupied::delete_without_the_disk);
-}
-
-#[test]
-#[ignore = "deep: hosts"]
-fn plays_of_release_0_5_0_work_with_these_roles() {
-    run_on(&released::MACHINES, released::run_all);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::fs;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
-use kvctl::advice::{HintCompleter, find};
+use kvctl::advice::{HintCompleter, HintEnvironment};
 use kvctl::cli::{Cli, Command};
 use kvctl::commands::is_read_only_command;
 
@@ -27,7 +27,7 @@ struct UserMessage {
 fn every_suggested_command_parses() {
     let (mut count, mut wrong) = (0, Vec::new());
     for UserMessage { place, text } in collect_user_messages() {
-        for found in find(&text) {
+        for found in crate::printed_commands::find_commands(&text) {
             if MENTIONS.iter().any(|named| text[found.place.start..].starts_with(named)) {
                 continue;
             }
@@ -49,7 +49,9 @@ fn every_suggested_command_parses_after_completion() {
     let state = tempfile::tempdir().expect("a directory");
 
     for (option, value) in [("provider", "aws"), ("file", "shop.yaml")] {
-        let completer = HintCompleter::new(state.path(), vec![("state-dir", "/state".to_owned())], None);
+        let environment =
+            HintEnvironment { options: vec![("state-dir", "/state".to_owned())], ..HintEnvironment::default() };
+        let completer = HintCompleter::new(kvctl::cli::grammar, state.path(), environment);
         completer.set_cluster("shop");
         completer.set_spec_option((option, value.to_owned()));
 
@@ -77,7 +79,7 @@ fn invalid_printed_command_is_detected() {
 #[test]
 fn invalid_suggested_command_is_detected() {
     let check = |text: &str, expected: bool| {
-        let found = find(text);
+        let found = crate::printed_commands::find_commands(text);
         assert_eq!(found.iter().all(|one| parse_error(&one.words).is_none()), expected, "{text}");
     };
     check("look: kvctl cluster status", true);
@@ -95,7 +97,12 @@ fn suggested_read_only_commands_run() {
     local.succeeds("-q kv put hello world");
     let mut advised = BTreeSet::new();
     for UserMessage { text, .. } in collect_user_messages() {
-        advised.extend(find(&text).into_iter().filter(|found| is_safe(&found.words)).map(|found| found.words));
+        advised.extend(
+            crate::printed_commands::find_commands(&text)
+                .into_iter()
+                .filter(|found| is_safe(&found.words))
+                .map(|found| found.words),
+        );
     }
     assert!(advised.len() >= 8, "{advised:?}");
     let mut wrong = Vec::new();

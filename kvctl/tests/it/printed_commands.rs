@@ -7,6 +7,11 @@ use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
 use kvctl::cli::Cli;
 
+/// Returns the kvctl commands in a text, in order.
+pub(crate) fn find_commands(text: &str) -> Vec<kvctl::advice::FoundCommand> {
+    kvctl::advice::find_commands(kvctl::cli::grammar(), text)
+}
+
 /// The characters that end a command inside JSON, XML, Markdown, a script or a terminal's output.
 const DELIMITERS: [char; 9] = ['"', '\\', '<', '&', '|', '`', '\r', '\n', '\x1b'];
 
@@ -21,7 +26,7 @@ pub(crate) fn find_invalid(output: &str) -> Vec<String> {
     // A JUnit report has the title `kvctl verify CLUSTER`, which is no command.
     let output = output.replace(" name=\"kvctl ", "");
     let pieces = output.split(DELIMITERS).filter(|piece| piece.contains("kvctl ") && !piece.contains("Usage:"));
-    let commands = pieces.flat_map(kvctl::advice::find).filter(|found| !found.path.is_empty());
+    let commands = pieces.flat_map(find_commands).filter(|found| !found.path.is_empty());
     // Progress displays repeat their lines.
     let distinct: std::collections::BTreeSet<Vec<String>> = commands.map(|found| found.words).collect();
     distinct.iter().filter_map(|words| Some(format!("{}: {}", words.join(" "), refusal(words)?))).collect()

@@ -24,7 +24,7 @@ pub const KV_VERSION: HeaderName = HeaderName::from_static("kv-version");
 pub const KV_SEQUENCE: HeaderName = HeaderName::from_static("kv-sequence");
 /// The id of the cluster, on listings. A cluster that is created again under the same name gets a new id.
 pub const KV_CLUSTER: HeaderName = HeaderName::from_static("kv-cluster");
-/// The node's time in whole seconds since 1970, on every response. Releases up to 0.3.0 do not send it.
+/// The node's time in whole seconds since 1970, on every response.
 pub const KV_TIME: HeaderName = HeaderName::from_static("kv-time");
 /// When a write with an idempotency key was first sent, derived from [`KV_TIME`]. It is the same in every attempt.
 pub const KV_ISSUED: HeaderName = HeaderName::from_static("kv-issued");

@@ -1,7 +1,8 @@
 //! The health model: one pure function from the ring and the nodes' reports to a verdict.
 //!
-//! Every node runs [`assess`] for `/v1/health` and `/metrics`. kvctl runs it only where nodes of an older release
-//! cannot. `facts` is the input. `quorums` computes read and write availability, also [`without`] the nodes that a
+//! Every node runs it for `/v1/health` and `/metrics`.
+//!
+//! `facts` is the input. `quorums` computes read and write availability, also [`without`] the nodes that a
 //! rolling restart is about to stop. `nodes`, `failures`, `slowness`, `work`, `zones` and `credentials` find the
 //! conditions, and `journal` tracks when each began.
 
@@ -39,30 +40,25 @@ const MAX_WARNINGS_IN_SUMMARY: usize = 6;
 /// Assesses a cluster. The document has no events; a [`Journal`] adds them.
 #[must_use]
 pub fn assess(facts: &Facts) -> HealthDocument {
-    assess_with_details(facts, &BTreeMap::new(), &BTreeMap::new())
+    assess_with_details(facts, &NodeDetails::default())
 }
 
-/// Like [`assess`], with the slowness that each node has measured and its credentials, both by its id.
+/// What the nodes tell each other besides their public reports, by node id.
 #[doc(hidden)]
-#[must_use]
-pub fn assess_with_details(
-    facts: &Facts,
-    measured: &BTreeMap<String, Slowness>,
-    credentials: &BTreeMap<String, CredentialReport>,
-) -> HealthDocument {
-    assess_with_failures(facts, measured, credentials, &BTreeMap::new())
+#[derive(Debug, Default)]
+pub struct NodeDetails {
+    /// The slowness that each node has measured.
+    pub slowness: BTreeMap<String, Slowness>,
+    pub credentials: BTreeMap<String, CredentialReport>,
+    /// The failures of each node's own work.
+    pub failures: BTreeMap<String, WorkFailures>,
 }
 
-/// Collects all conditions and derives the cluster's verdict. The three maps are keyed by node id: they hold the
-/// slowness that each node has measured, its credentials, and the failures of its own work.
+/// Collects all conditions and derives the cluster's verdict.
 #[doc(hidden)]
 #[must_use]
-pub fn assess_with_failures(
-    facts: &Facts,
-    measured: &BTreeMap<String, Slowness>,
-    credentials: &BTreeMap<String, CredentialReport>,
-    failures: &BTreeMap<String, WorkFailures>,
-) -> HealthDocument {
+pub fn assess_with_details(facts: &Facts, details: &NodeDetails) -> HealthDocument {
+    let NodeDetails { slowness: measured, credentials, failures } = details;
     let (mut availability, next_failure) =
         quorums::assess_availability(&failures::facts_for_availability(facts, failures));
     // A node keeps only its first condition of each kind, so the more serious sources come first.

@@ -6,6 +6,8 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+
 /// An invalid escape in a percent-encoded text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("'%' at position {position} is not followed by two hexadecimal digits")]
@@ -53,30 +55,11 @@ fn hex_digit(byte: Option<&u8>) -> Option<u8> {
 /// away. (They do so even with the two keys `%2E` and `%2E%2E` alone; those can only be sent in a batch.)
 #[must_use]
 pub fn encode(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    let has_dot_segment = bytes.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."));
-    let is_plain = |byte: &u8| {
-        byte.is_ascii_alphanumeric()
-            || matches!(byte, b'-' | b'_' | b'~')
-            || (!has_dot_segment && matches!(byte, b'.' | b'/'))
-    };
-    if bytes.iter().all(is_plain)
-        && let Ok(text) = std::str::from_utf8(bytes)
-    {
-        return text.to_owned();
-    }
+    const WITH_DOT_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~');
+    const USUAL: &AsciiSet = &WITH_DOT_SEGMENT.remove(b'.').remove(b'/');
 
-    let mut text = String::with_capacity(bytes.len());
-    for byte in bytes {
-        if is_plain(byte) {
-            text.push(char::from(*byte));
-        } else {
-            text.push('%');
-            text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-            text.push(char::from(DIGITS[usize::from(byte & 15)]));
-        }
-    }
-    text
+    let has_dot_segment = bytes.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."));
+    Cow::from(percent_encode(bytes, if has_dot_segment { WITH_DOT_SEGMENT } else { USUAL })).into_owned()
 }
 
 #[cfg(test)]

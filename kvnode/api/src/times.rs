@@ -7,9 +7,6 @@ use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// The name of [`parse_duration`] in release 0.2.0.
-pub use self::parse_duration as parse_while;
-
 /// The units with their length in milliseconds, largest first.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 

@@ -97,10 +97,10 @@ pub struct ThisNode {
     pub dirty: BTreeMap<String, Vec<u16>>,
     /// Lifeguard health score; 0 is healthy.
     pub health_score: u32,
-    /// When this process started, RFC 3339 in UTC with microseconds; empty from older releases.
+    /// When this process started, RFC 3339 in UTC with microseconds.
     #[serde(default)]
     pub started: String,
-    /// The node's wall clock at the time of this response, in microseconds since 1970; 0 from older releases.
+    /// The node's wall clock at the time of this response, in microseconds since 1970.
     #[serde(default)]
     pub now_micros: u64,
     /// Key requests in flight (gets, puts, deletes, listings and batches); status and probe requests are not counted.
@@ -113,16 +113,16 @@ pub struct ThisNode {
     /// quorums.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub put_aside: Option<String>,
-    /// Progress of anti-entropy repair; absent from older releases.
+    /// Progress of anti-entropy repair.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repair: Option<RepairDocument>,
-    /// State of tombstone garbage collection; absent from older releases.
+    /// State of tombstone garbage collection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletes: Option<DeletesDocument>,
-    /// Free space on the file system of its store; absent before release 0.3.0.
+    /// Free space on the file system of its store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskDocument>,
-    /// The engine that holds its store, `sled` or `fjall`; absent before release 0.3.0.
+    /// The engine that holds its store, `sled` or `fjall`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine: Option<String>,
     /// Members that run in a different zone than the ring records: the ring's zone, by node name.

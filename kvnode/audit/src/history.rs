@@ -180,10 +180,6 @@ fn clamp_to_start(completion: Completion, start: u64) -> Completion {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{OperationTicket as Ticket, RecordedKind as Kind};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -175,10 +175,6 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{render_svg as svg, render_text as text};
-
 #[cfg(test)]
 mod tests {
     use super::super::checker::{CheckFailure, check};

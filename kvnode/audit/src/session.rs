@@ -78,10 +78,6 @@ pub fn decode_value(body: &[u8]) -> ValueId {
     std::str::from_utf8(body).ok().and_then(|text| text.parse().ok()).map_or(ValueId(u64::MAX), ValueId)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{decode_value as value_of, encode_value as body_of};
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};

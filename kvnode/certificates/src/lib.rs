@@ -8,7 +8,6 @@
 //! It keeps no record of issued certificates and does not revoke them; a CA rotation serves instead.
 //! `lifetime` decides when they are renewed. Callers choose the file paths.
 
-#[doc(hidden)]
 pub mod lifetime;
 
 use std::fmt;
@@ -155,14 +154,12 @@ impl CertificateAuthority {
     }
 
     /// Signs the CA's certificate again with the same name and key, so that copies of the old one still verify.
-    #[doc(hidden)]
     pub fn extend(&self, validity: Duration) -> Result<Self, Error> {
         self.check_key()?;
         Self::self_sign(&self.facts.common_name, KeyPair::from_pem(&self.issued.key_pem)?, validity)
     }
 
     /// Refuses a key of another CA, because no peer would trust its signatures.
-    #[doc(hidden)]
     pub fn check_key(&self) -> Result<(), Error> {
         if self.facts.matches_key(&self.issued.key_pem) == Some(false) {
             return Err(Error::MismatchedCaKey);
@@ -197,7 +194,6 @@ impl CertificateAuthority {
     }
 
     /// Returns the facts of the certificate that signs.
-    #[doc(hidden)]
     #[must_use]
     pub fn facts(&self) -> &CertificateFacts {
         &self.facts
@@ -356,13 +352,6 @@ fn write_with_mode(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     fs::rename(&temporary, path)?;
     File::open(dir)?.sync_all()
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    CertificateAuthority as Authority, CertificateWithKey as Issued, DEFAULT_CA_VALIDITY as DEFAULT_AUTHORITY_VALIDITY,
-    NodeCertificateRequest as NodeRequest,
-};
 
 #[cfg(test)]
 mod tests {

@@ -1,8 +1,7 @@
 //! Updates that the key's replica computes: increments, renewals, and puts that keep the expiry time.
 //!
 //! They are retried like the writes of `update`, but their idempotency key is a session and a sequence number. A key
-//! remembers one result for each session, so retries are recognised however busy it is. All replicas need release
-//! 0.3.0.
+//! remembers one result for each session, so retries are recognised however busy it is.
 
 use std::time::Duration;
 
@@ -81,12 +80,8 @@ impl Client {
             // A failed condition reports the current ETag, which only an absent key lacks.
             Ok(Changed::NotMet { etag: None }) => Ok(Renewed::Absent),
             Ok(Changed::NotMet { etag }) => Ok(Renewed::NotMet { etag }),
-            Err(error) => match error.problem().map(|problem| problem.status) {
-                Some(404) => Ok(Renewed::Absent),
-                // Release 0.2.0 renews only in a batch.
-                Some(405) => Ok(self.renew(key, ttl, if_match, options).await?),
-                _ => Err(error.into()),
-            },
+            Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => Ok(Renewed::Absent),
+            Err(error) => Err(error.into()),
         }
     }
 

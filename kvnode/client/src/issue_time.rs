@@ -22,8 +22,6 @@ const CHEAP_REQUEST_PATHS: [&str; 2] = ["/version", "/v1/kv?prefix=b&end=a"];
 pub(super) enum ClusterTime {
     #[default]
     Unknown,
-    /// Only nodes of release 0.3.0 or older have responded.
-    Unsupported,
     Known {
         seconds: u32,
         received: Instant,
@@ -34,8 +32,6 @@ impl ClusterTime {
     pub(super) fn observe(&mut self, answer: &BufferedResponse, received: Instant) {
         if let Some(seconds) = answer.header(&KV_TIME).and_then(|text| text.parse().ok()) {
             *self = Self::Known { seconds, received };
-        } else if *self == Self::Unknown && (answer.status.is_success() || answer.problem().is_some()) {
-            *self = Self::Unsupported;
         }
     }
 
@@ -179,11 +175,5 @@ mod tests {
         let received = clock::monotonic_now();
         let time = ClusterTime::Known { seconds: 100, received };
         assert_eq!(time.seconds_at(received + Duration::from_millis(2999)), Some(102));
-    }
-
-    #[test]
-    fn untimed_write_stays_untimed() {
-        let issued = IssueTime::default();
-        assert_eq!([None, Some(100)].map(|now| issued.begin_attempt(now)), [None, None]);
     }
 }

@@ -3,10 +3,6 @@
 //! Load balancers decode and normalise a path before they match their rules, so `/v1/kv/..%2Fx` counts as `/v1/x` and
 //! never reaches a node. No encoding prevents that, but a query is left alone.
 
-use http::StatusCode;
-
-use super::call::BufferedResponse;
-
 const KEY_PREFIX: &str = "/v1/kv/";
 
 /// Returns the request target with its key moved into the query, or `None` if the path is safe.
@@ -15,12 +11,6 @@ pub(super) fn rewrite_target(path_and_query: &str) -> Option<String> {
     let key = rest.split('?').next()?;
     // `key_text::encode` escapes dots only in keys that have a dot segment.
     key.contains("%2E").then(|| format!("{KEY_PREFIX}?key={}", rest.replacen('?', "&", 1)))
-}
-
-/// Whether the response is from a node of release 0.2.0 or older, which sees an empty key in such a target.
-pub(super) fn is_unsupported(response: &BufferedResponse) -> bool {
-    response.status == StatusCode::BAD_REQUEST
-        && response.problem().is_some_and(|problem| problem.kind.ends_with(":invalid-key"))
 }
 
 #[cfg(test)]

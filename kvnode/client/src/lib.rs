@@ -204,7 +204,7 @@ impl Client {
     }
 
     /// Returns a client whose views, metrics and admin requests are handled by the node `name`, whichever node receives
-    /// them. Both must run release 0.4.0 or later. Calls on keys and probes are not relayed.
+    /// them. Calls on keys and probes are not relayed.
     #[doc(hidden)]
     #[must_use]
     pub fn relayed_to(&self, name: &str) -> Self {
@@ -255,10 +255,6 @@ fn parse_endpoint(text: &str) -> Result<String, BuildError> {
         _ => Err(BuildError::BadEndpoint { text: text.to_owned() }),
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::Precondition as When;
 
 #[cfg(test)]
 mod tests {

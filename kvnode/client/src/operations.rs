@@ -52,7 +52,7 @@ pub struct Found {
     pub content_type: Option<String>,
     /// The stored Content-Encoding, if any. `value` is not decoded.
     pub content_encoding: Option<String>,
-    /// The expiry time in RFC 3339. `None` if the value never expires, or the node runs release 0.1.0, which omits it.
+    /// The expiry time in RFC 3339. `None` if the value never expires.
     pub expires_at: Option<String>,
     /// Ring epoch of the read.
     pub epoch: u64,
@@ -75,7 +75,7 @@ pub struct Receipt {
     pub epoch: u64,
 }
 
-/// The extra fields that a listing returns besides ETags and expiry times. Release 0.1.0 supports neither form.
+/// The extra fields that a listing returns besides ETags and expiry times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// Lists the size, Content-Type and Content-Encoding of each value.
@@ -101,7 +101,7 @@ pub struct ListQuery {
     pub values: bool,
     /// The extra fields to return for each key.
     pub form: Option<Form>,
-    /// The replicas to read per partition; a quorum if `None`. Other levels need release 0.3.0 on the node.
+    /// The replicas to read per partition; a quorum if `None`.
     pub consistency: Option<Consistency>,
     /// The server-side timeout.
     pub timeout: Option<Duration>,
@@ -202,12 +202,12 @@ impl Client {
         self.read_json("/v1/cluster").await
     }
 
-    /// Returns the node's assessment of the whole cluster. Nodes before release 0.3.0 respond with status 404.
+    /// Returns the node's assessment of the whole cluster.
     pub async fn health(&self) -> Result<HealthDocument, Error> {
         self.read_json("/v1/health").await
     }
 
-    /// Records a complete backup of all keys. Requires the read role. Nodes before release 0.3.0 respond with 404.
+    /// Records a complete backup of all keys. Requires the read role.
     pub async fn record_backup(&self, request: &BackupRequest) -> Result<BackupDocument, Error> {
         self.post_idempotent("/v1/backup", Some(request)).await
     }
@@ -343,9 +343,7 @@ pub(super) fn list_parameters(query: &ListQuery) -> Vec<(&'static str, String)> 
     pairs.extend(query.end.as_deref().map(|end| ("end", key_text::encode(end))));
     pairs.extend(query.limit.map(|limit| ("limit", limit.to_string())));
     pairs.extend(query.cursor.clone().map(|cursor| ("cursor", cursor)));
-    // Older nodes reject the parameter, so the default is not sent.
-    let consistency = query.consistency.filter(|level| *level != Consistency::Quorum);
-    pairs.extend(consistency.map(|level| ("consistency", level.name().to_owned())));
+    pairs.extend(query.consistency.map(|level| ("consistency", level.name().to_owned())));
     pairs.extend(query.timeout.map(timeout_parameter));
     if query.values {
         pairs.push(("values", "true".to_owned()));

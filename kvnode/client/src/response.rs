@@ -85,11 +85,9 @@ impl BufferedResponse {
         })
     }
 
-    /// The version of a write. It is derived from the ETag, because nodes of release 0.2.0 do not send it.
+    /// Returns the version of a write.
     pub(super) fn version(&self) -> Result<String, Error> {
-        let etag = self.required_header(&http::header::ETAG)?;
-        kvnode_api::version::of_etag(&etag)
-            .ok_or_else(|| self.bad_response_error(format!("{etag:?} is not a valid ETag")))
+        self.required_header(&kvnode_api::headers::KV_VERSION)
     }
 
     /// Returns the ring epoch under which the operation ran.

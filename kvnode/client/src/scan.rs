@@ -1,6 +1,6 @@
 //! Listings beyond one plain page: iteration over a prefix, pages with a delimiter, counting, and the cluster id.
 //!
-//! None of them is a snapshot. Delimiters and counts need release 0.3.0 on the node that is asked.
+//! None of them is a snapshot.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -35,18 +35,14 @@ impl Client {
     }
 
     /// Returns the cluster id, even without a quorum or through a load balancer that forwards only key requests.
-    /// Returns `None` if the node has no ring yet, or is behind such a load balancer and older than release 0.4.0.
+    /// Returns `None` if the node has no ring yet.
     pub async fn cluster_id(&self) -> Result<Option<String>, Error> {
         // A listing has the id in a header. This range is empty, so it fits any token's prefix and reads no replica.
         let response = self.send(&ApiCall::read("/v1/kv?prefix=b&end=a")).await?;
         if !response.status.is_success() {
             return Err(response.into_error());
         }
-        Ok(match response.header(&KV_CLUSTER) {
-            Some(id) => Some(id.to_owned()),
-            // Older nodes report the id only in their cluster view, which a load balancer may refuse to forward.
-            None => self.cluster().await.ok().and_then(|view| view.cluster),
-        })
+        Ok(response.header(&KV_CLUSTER).map(str::to_owned))
     }
 
     /// Counts the keys that a query selects. Its `limit`, `values` and `form` are ignored.

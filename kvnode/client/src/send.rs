@@ -63,12 +63,8 @@ impl Client {
         }
 
         // A key with a `.` or `..` segment moves into the query, because load balancers normalise paths.
-        // A node of release 0.2.0 or older refuses a key in the query, and then gets the original path below.
         if let Some(target) = key_in_query::rewrite_target(&call.path_and_query) {
-            let response = self.send_to(&target, call, deadline).await?;
-            if !key_in_query::is_unsupported(&response) {
-                return Ok(response);
-            }
+            return self.send_to(&target, call, deadline).await;
         }
 
         // The `node` parameter makes the endpoint forward the call to that node.

@@ -44,8 +44,8 @@ pub enum Event {
 pub struct Watching {
     client: Client,
     prefix: Vec<u8>,
-    /// The encoded key, if only `prefix` itself is watched.
-    exact_key: Option<String>,
+    /// Whether only `prefix` itself is watched.
+    is_exact: bool,
     with_present: bool,
     cursor: Option<String>,
     stream: Option<(Endpoint, reqwest::Response)>,
@@ -60,7 +60,7 @@ impl Client {
         Watching {
             client: self.clone(),
             prefix: prefix.to_vec(),
-            exact_key: None,
+            is_exact: false,
             with_present,
             cursor: None,
             stream: None,
@@ -72,7 +72,7 @@ impl Client {
     /// Like [`Client::watch`], but for exactly one key.
     #[must_use]
     pub fn watch_key(&self, key: &[u8], with_present: bool) -> Watching {
-        Watching { exact_key: Some(key_text::encode(key)), ..self.watch(key, with_present) }
+        Watching { is_exact: true, ..self.watch(key, with_present) }
     }
 }
 
@@ -108,8 +108,6 @@ impl Watching {
                         self.cursor = id;
                     }
                     match event {
-                        // A node of release 0.2.0 watches the key as a prefix, so it also reports other keys.
-                        Some(Ok(Event::Put(item) | Event::Delete(item))) if self.is_unwatched_key(&item.key) => {}
                         Some(Ok(event)) => return Ok(event),
                         Some(Err(reason)) => return Err(self.close_with_error(reason)),
                         None => {}
@@ -123,10 +121,6 @@ impl Watching {
     fn close_with_error(&mut self, reason: String) -> Error {
         let endpoint = self.stream.take().map(|(endpoint, _)| endpoint.url).unwrap_or_default();
         Error::BadAnswer { endpoint, reason, outcome: Outcome::NotApplied }
-    }
-
-    fn is_unwatched_key(&self, key: &str) -> bool {
-        self.exact_key.as_deref().is_some_and(|watched| watched != key)
     }
 
     /// Reads the next chunk into the buffer, or opens a new stream if there is none.
@@ -169,35 +163,22 @@ impl Watching {
         Ok(())
     }
 
+    /// Opens the stream, with backoff between rounds.
     async fn open(&self) -> Result<(Endpoint, reqwest::Response), Error> {
-        if self.exact_key.is_some() {
-            let rejects_key_parameter =
-                |error: &Error| error.problem().is_some_and(|problem| problem.detail.contains("no parameter \"key\""));
-            match self.open_by("key").await {
-                // A node of release 0.2.0 watches only prefixes. `next_event` drops the events of other keys.
-                Err(error) if rejects_key_parameter(&error) => {}
-                opened => return opened,
-            }
-        }
-        self.open_by("prefix").await
-    }
-
-    /// Opens the stream, with backoff between rounds. `parameter` names what is watched: `key` or `prefix`.
-    async fn open_by(&self, parameter: &'static str) -> Result<(Endpoint, reqwest::Response), Error> {
         let deadline = clock::monotonic_now() + self.client.timeout;
         let mut backoff = Backoff::until(deadline);
         loop {
             self.client.resolve_if_due().await;
             let mut is_worth_another_round = false;
-            let opened = self.try_endpoints(parameter, deadline, &mut is_worth_another_round).await;
+            let opened = self.try_endpoints(deadline, &mut is_worth_another_round).await;
             if opened.is_ok() || !is_worth_another_round || !backoff.wait().await {
                 return opened;
             }
         }
     }
 
-    /// Builds the request of the watch. `parameter` is `key` or `prefix`.
-    fn watch_call(&self, parameter: &'static str) -> ApiCall {
+    fn watch_call(&self) -> ApiCall {
+        let parameter = if self.is_exact { "key" } else { "prefix" };
         let mut pairs = vec![("watch", "true".to_owned()), (parameter, key_text::encode(&self.prefix))];
         if !self.with_present {
             pairs.push(("present", "false".to_owned()));
@@ -206,18 +187,17 @@ impl Watching {
         ApiCall::read(with_query("/v1/kv".to_owned(), &pairs))
     }
 
-    /// Tries to open the stream on each endpoint once. `parameter` is `key` or `prefix`. On failure, it sets
-    /// `is_worth_another_round` to whether a retry may succeed.
+    /// Tries to open the stream on each endpoint once. On failure, it sets `is_worth_another_round` to whether
+    /// a retry may succeed.
     async fn try_endpoints(
         &self,
-        parameter: &'static str,
         deadline: Instant,
         is_worth_another_round: &mut bool,
     ) -> Result<(Endpoint, reqwest::Response), Error> {
         let client = &self.client;
         let mut attempts = Vec::new();
         let mut refused = None;
-        let call = self.watch_call(parameter);
+        let call = self.watch_call();
 
         let mut round = Round::new(client, &call.path_and_query, &call, deadline);
         while let Some((endpoint, head)) = round.next_result().await {

@@ -82,10 +82,6 @@ fn location_at(path: &str, text: &str, offset: usize) -> SettingLocation {
     SettingLocation::File { path: path.to_owned(), line, column }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::collect_settings as collect;
-
 #[cfg(test)]
 mod tests {
     use super::*;

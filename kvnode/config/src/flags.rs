@@ -48,7 +48,6 @@ pub enum Action {
 }
 
 /// The probe to run, and where the node listens.
-#[doc(hidden)]
 #[derive(Debug, Args)]
 pub struct HealthFlags {
     /// Check that the node is alive (/livez), instead of ready for requests (/readyz)
@@ -122,7 +121,6 @@ pub struct MakeCredentials {
     #[arg(long)]
     pub replace_ca: bool,
     /// Also put ca.pem and a write token into this directory, readable by every user [env: KVNODE_CLIENT_DIR]
-    #[doc(hidden)]
     #[arg(long, value_name = "DIR")]
     pub client_dir: Option<PathBuf>,
 }

@@ -5,11 +5,9 @@
 //! [`parse::parse`] turns them into a [`Config`] or a list of all errors.
 //! This crate opens no sockets and does not touch the data directory.
 
-#[doc(hidden)]
 pub mod environment;
 pub mod file;
 pub mod flags;
-#[doc(hidden)]
 pub mod log_filter;
 pub mod parse;
 pub mod raw;
@@ -36,13 +34,10 @@ pub struct Config {
     /// With `None`, the node generates certificates and keys in its data directory.
     pub credentials: Option<Credentials>,
     /// Further DNS names and IP addresses of a generated certificate, as a certificate spells them.
-    #[doc(hidden)]
     pub certificate_hosts: Vec<String>,
     /// The directory that receives the generated CA's certificate and a write token.
-    #[doc(hidden)]
     pub client_dir: Option<PathBuf>,
     /// A second certificate for the API port, from any CA.
-    #[doc(hidden)]
     pub api_certificate: Option<ApiCertificate>,
     /// File of token hashes. If this and `credentials` are both `None`, one is generated in the data directory.
     pub tokens_file: Option<PathBuf>,
@@ -96,7 +91,6 @@ pub struct Credentials {
 }
 
 /// Paths of the certificate that faces clients, and of its key. Both are PEM.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiCertificate {
     pub cert_file: PathBuf,

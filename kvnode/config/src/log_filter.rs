@@ -19,13 +19,6 @@ const LOGGING_CRATES: [&str; 12] = [
     "sled",
     "tokio",
 ];
-/// The log targets of release 0.3.0 whose modules have moved, and their current paths.
-const MOVED_TARGETS: [(&str, &str); 4] = [
-    ("kvnode::storage::engine_folder", "kvnode::storage::engine::engine_dir"),
-    ("kvnode::storage::index", "kvnode::storage::read::index"),
-    ("kvnode::storage::reclaim", "kvnode::storage::disk::reclaim"),
-    ("kvnode::storage::recovery", "kvnode::storage::integrity::recovery"),
-];
 
 /// Parses a filter such as `info` or `warn,kvnode::node=debug`. An empty filter logs only errors.
 pub fn parse(text: &str) -> Result<Targets, String> {
@@ -33,16 +26,9 @@ pub fn parse(text: &str) -> Result<Targets, String> {
     if directives.is_empty() {
         return Ok(Targets::new().with_default(LevelFilter::ERROR));
     }
-    let filter: Targets = directives.parse().map_err(|_| {
+    directives.parse().map_err(|_| {
         format!("expected error, warn, info, debug, or a filter such as info,kvnode::node=debug, found {text:?}")
-    })?;
-
-    // A directive that names a module by its path in an earlier release also applies to the module's current path.
-    let moved = filter.iter().filter_map(|(target, level)| {
-        let (_, current_path) = MOVED_TARGETS.iter().find(|(old_path, _)| *old_path == target)?;
-        Some((*current_path, level))
-    });
-    Ok(filter.clone().with_targets(moved))
+    })
 }
 
 /// Returns a warning for each word that stands alone, and is neither a level nor a known target.
@@ -93,7 +79,6 @@ mod tests {
             ("off", "kvnode::node", LevelFilter::OFF),
             ("", "kvnode::node", LevelFilter::ERROR),
             ("info,[request{key=a,part=1}]=debug", "kvnode::node", LevelFilter::INFO),
-            ("warn,kvnode::storage::recovery=debug", "kvnode::storage::integrity::recovery", LevelFilter::DEBUG),
         ] {
             assert_eq!(max_level(text, target), expected, "{text} for {target}");
             assert_eq!(warnings(text), [""; 0], "{text}");

@@ -42,7 +42,6 @@ pub fn parse(settings: &RawSettings, errors: Vec<ConfigError>) -> Result<Config,
 }
 
 /// Like [`parse`], but reads only the address on which the API listens.
-#[doc(hidden)]
 pub fn parse_listen_api(settings: &RawSettings, errors: Vec<ConfigError>) -> Result<SocketAddr, Vec<ConfigError>> {
     let mut reader = SettingsParser { settings, errors };
     let address = reader.listen_api();

@@ -76,7 +76,3 @@ impl fmt::Display for ConfigError {
         }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::SettingLocation as Place;

@@ -143,7 +143,6 @@ const READS = new Set(["get", "list"]);
 /** Operations on keys since the node's start: { reads, writes, failed, buckets: Map of bound to count }. */
 export function requestsOf(metrics) {
   const sums = { reads: 0, writes: 0, failed: 0, buckets: new Map() };
-  // Nodes before release 0.3.0 count a batch as one request only.
   const batched = [...metrics.matchAll(/^kvnode_batch_operations_total\{kind="(\w+)",outcome="(\w+)"\} (\S+)/gm)];
   for (const [, kind, outcome, value] of batched) {
     sums[kind === "read" ? "reads" : "writes"] += Number(value);

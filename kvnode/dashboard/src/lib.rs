@@ -80,10 +80,6 @@ pub fn serve_file(path: &str, server: DashboardHost) -> Option<Response<Full<Byt
     Some(response)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{DASHBOARD_PATH as PAGE, DashboardHost as Server, is_dashboard_path as holds, serve_file as file};
-
 #[cfg(test)]
 mod tests {
     use super::*;

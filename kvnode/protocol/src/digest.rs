@@ -59,10 +59,6 @@ impl PartitionDigest {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::PartitionDigest as Digest;
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

@@ -100,12 +100,6 @@ impl LeaseClaim {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    LeaseClaim as Ask, LeaseClaimError as AskError, LeaseDecision as Answer, MAX_LEASE_SECONDS as MAX_SECONDS,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;

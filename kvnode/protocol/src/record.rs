@@ -78,14 +78,12 @@ impl Version {
     }
 
     /// Whether `other` is the tombstone that a replica keeps of this value after erasing it as expired.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_erased_in(&self, other: Self) -> bool {
         self.stamp == other.stamp && self.expires_at.is_some() && !other.is_value
     }
 
     /// Whether a reader prefers this version. A value outranks its erased copy, whose replica may have had a wrong time.
-    #[doc(hidden)]
     #[must_use]
     pub fn outranks(&self, other: Self) -> bool {
         self.stamp > other.stamp || self.is_erased_in(other)

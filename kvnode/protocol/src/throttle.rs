@@ -81,13 +81,6 @@ impl TransferThrottle {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    LatencyWindow as Window, MAX_PAUSE_FACTOR as MOST_REST, MIN_PAUSE_FACTOR as LEAST_REST,
-    TransferThrottle as Throttle,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;

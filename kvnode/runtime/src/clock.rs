@@ -20,7 +20,6 @@ pub fn wall_micros() -> u64 {
 }
 
 /// Returns the wall clock in whole seconds since 1970.
-#[doc(hidden)]
 #[must_use]
 pub fn wall_seconds() -> u64 {
     wall_micros() / 1_000_000

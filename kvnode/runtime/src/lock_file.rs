@@ -77,10 +77,6 @@ fn is_running(process: u32) -> bool {
     i32::try_from(process).is_ok_and(|id| nix::sys::signal::kill(Pid::from_raw(id), None) != Err(Errno::ESRCH))
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::LockFileError as Refusal;
-
 #[cfg(test)]
 mod tests {
     use super::*;

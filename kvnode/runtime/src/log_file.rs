@@ -113,10 +113,6 @@ impl Write for StandardError {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{LOG_FILE_ENV_VAR as VARIABLE, MAX_LOG_BYTES as MOST_BYTES, rotated_path as older};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -36,11 +36,3 @@ pub use ticket::AdmissionTicket;
 pub use transfers::{PAGE_BYTES, TransferKind, TransferReservation};
 pub use turn::RequestCost;
 pub(crate) use window::OPERATION_WORK;
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AccountUsage as Usage, AdmissionRefusal as Refusal, AdmissionTicket as Ticket, ConnectionEntry as Connection,
-    ConnectionTable as Connections, FairSlots as Seats, NodeCapacity as Capacity, RequestCost as Work,
-    SlotHandle as Seat, TokenAccount as Account, TransferKind as Transfer, TransferReservation as Reservation,
-};

@@ -137,10 +137,6 @@ impl Drop for GatePermit {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::GatePermit as Entered;
-
 #[cfg(test)]
 mod tests {
     use super::*;

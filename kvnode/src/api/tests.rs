@@ -57,7 +57,13 @@ fn tokens() -> Tokens {
 }
 
 fn api(node: &FakeNode, limits: Limits) -> Api<FakeNode> {
-    Api::new(node.clone(), AccessPolicy::with_tokens(tokens(), false), limits, Metrics::new(), 0xabc)
+    api_with_access(node, AccessPolicy::with_tokens(tokens(), false), limits)
+}
+
+fn api_with_access(node: &FakeNode, access: AccessPolicy, limits: Limits) -> Api<FakeNode> {
+    let memory = limits.max_body_bytes.saturating_add(limits.max_answer_bytes);
+    let capacity = crate::admission::NodeCapacity::new(memory, limits.max_operations);
+    Api::new(node.clone(), capacity, access, limits, Metrics::new(), 0xabc)
 }
 
 /// Creates the session of a new client connection.

@@ -290,10 +290,6 @@ fn associated_data(id: KeyId) -> Vec<u8> {
     [LABEL, &[VERSION], &id.0].concat()
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ENCRYPTION_OVERHEAD_BYTES as SEAL_BYTES;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

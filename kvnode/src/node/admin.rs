@@ -13,7 +13,6 @@ use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName, PartitionId, ZoneNa
 use super::operation::MemberState;
 
 /// The reason that an API request for another node got no response.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RelayError {
     /// The request did not reach the node's API.

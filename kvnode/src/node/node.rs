@@ -32,7 +32,6 @@ use super::status::{health, view};
 use super::watch::{NoticeStream, WatchError, WatchQuery, watcher};
 use crate::admission::{NodeCapacity, TokenAccount};
 use crate::metrics::Metrics;
-use crate::runtime::memory;
 
 pub use super::parts::NodeParts;
 
@@ -40,20 +39,17 @@ pub use super::parts::NodeParts;
 #[derive(Clone)]
 pub struct Node {
     pub(super) groups: Arc<Groups>,
-    /// The capacity shared with the API, if one was given.
-    shared: Option<Arc<NodeCapacity>>,
 }
 
 impl Node {
-    /// Loads the ring kept in the store, if any, and starts the loops.
-    pub fn start(parts: NodeParts) -> Result<Self, adoption::LoadError> {
-        let groups = Groups::start(parts, NodeCapacity::new(memory::request_budget(0), 0))?;
-        Ok(Self { groups: Arc::new(groups), shared: None })
+    /// Loads the ring kept in the store, if any, and starts the loops. Transfers share `capacity` with the API's requests.
+    pub fn start(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, adoption::LoadError> {
+        Ok(Self { groups: Arc::new(Groups::start(parts, capacity)?) })
     }
 
-    /// Like [`Node::start`], but transfers and API requests share one memory budget.
-    pub fn start_within(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, adoption::LoadError> {
-        Ok(Self { groups: Arc::new(Groups::start(parts, Arc::clone(&capacity))?), shared: Some(capacity) })
+    #[must_use]
+    pub fn capacity(&self) -> Arc<NodeCapacity> {
+        Arc::clone(&self.groups.capacity)
     }
 
     #[must_use]
@@ -133,15 +129,6 @@ impl NodeService for Node {
         batch::run(&self.groups.coordinator, items, options).await
     }
 
-    async fn write_if(
-        &self,
-        key: Key,
-        write: ConditionalWrite,
-        options: OperationOptions,
-    ) -> Result<ConditionalResult, FailedOperation> {
-        Ok(self.write_if_until(key, write, options).await?.0)
-    }
-
     async fn put_until(
         &self,
         key: Key,
@@ -151,13 +138,13 @@ impl NodeService for Node {
         updates::put_returning_expiry(&self.groups.coordinator, key, value, options).await
     }
 
-    async fn write_if_until(
+    async fn write_if(
         &self,
         key: Key,
         write: ConditionalWrite,
         options: OperationOptions,
     ) -> Result<(ConditionalResult, Option<u64>), FailedOperation> {
-        updates::write_if_until(&self.groups.coordinator, key, write, options).await
+        updates::write_if(&self.groups.coordinator, key, write, options).await
     }
 
     async fn update(
@@ -173,16 +160,8 @@ impl NodeService for Node {
         dispatch::list(&self.groups.coordinator, query).await
     }
 
-    async fn watch(&self, query: WatchQuery) -> Result<NoticeStream, WatchError> {
-        self.watch_as(query, self.groups.capacity.open_account()).await
-    }
-
-    async fn watch_as(&self, query: WatchQuery, account: Arc<TokenAccount>) -> Result<NoticeStream, WatchError> {
+    async fn watch(&self, query: WatchQuery, account: Arc<TokenAccount>) -> Result<NoticeStream, WatchError> {
         watcher::watch(&self.groups.watch, query, account).await
-    }
-
-    fn capacity(&self) -> Option<Arc<NodeCapacity>> {
-        self.shared.clone()
     }
 
     fn now_micros(&self) -> u64 {
@@ -275,7 +254,3 @@ impl NodeService for Node {
         lease::handle_request(&self.groups.lease, request).await
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::NodeParts as Parts;

@@ -39,10 +39,8 @@ pub struct ConditionalWrite {
     /// Derived from the client's idempotency key, so that a retry is recognized.
     pub id: Option<OperationId>,
     /// The client's issue time in seconds since 1970, which is the same in every attempt.
-    #[doc(hidden)]
     pub issued: Option<u32>,
     /// The client's session, which lets the key store one result for many writes. It needs `id` and `issued`.
-    #[doc(hidden)]
     pub session: Option<UpdateId>,
     /// The value to write; `None` deletes the key.
     pub value: Option<PutValue>,
@@ -60,10 +58,8 @@ pub enum ConditionalResult {
         epoch: EpochNumber,
     },
     /// The idempotency key belongs to a different request.
-    #[doc(hidden)]
     KeyReused,
     /// An earlier attempt may have been applied, but its result is gone.
-    #[doc(hidden)]
     Forgotten {
         epoch: EpochNumber,
     },
@@ -92,7 +88,6 @@ pub struct UpdateWrite {
     /// The idempotency key.
     pub name: Option<UpdateId>,
     /// The client's issue time in seconds since 1970, which is the same in every attempt.
-    #[doc(hidden)]
     pub issued: Option<u32>,
     pub condition: Option<CasCondition>,
     pub effect: UpdateEffect,
@@ -222,12 +217,3 @@ pub struct KeyExplanation {
     pub epoch: EpochNumber,
     pub replicas: Vec<ReplicaExplanation>,
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    CasCondition as Condition, ConditionalResult as Changed, FailedOperation as Failed, KeyExplanation as Explained,
-    ListResult as Listed, OperationOptions as Options, ReadResult as Got, ReplicaExplanation as ReplicaExplained,
-    UpdateEffect as Effect, UpdateId as Name, UpdateReceipt as Updated, UpdateResult as Verdict,
-    UpdateStatus as Ending, WriteReceipt as Wrote,
-};

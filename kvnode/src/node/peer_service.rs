@@ -39,7 +39,6 @@ impl PeerService for Node {
         match request {
             PeerRequest::Register { epoch, request } => self.handle_register(from.id, epoch, request, respond),
             PeerRequest::Many(requests) => self.handle_register_many(from.id, requests, respond),
-            PeerRequest::Forward { epoch, operation } => self.handle_forwarded(epoch, operation, deadline, respond),
             PeerRequest::ForwardUntil { until, epoch, operation } => {
                 // The frame may have been queued past its deadline, which is given on the sender's clock.
                 let remaining = parts.peers.time_until(from.id, until);

@@ -7,19 +7,18 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument};
+use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument, ReclaimDocument};
 use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName};
 use protocol::key::Key;
 use protocol::lease;
 use protocol::ring::epoch::NodeAddress;
 
 use super::operation::{
-    BatchItem, BatchOutcome, ConditionalResult, ConditionalWrite, FailedOperation, FailureKind, KeyExplanation,
-    ListQuery, ListResult, OperationFailure, OperationOptions, PutValue, ReadResult, UpdateReceipt, UpdateWrite,
-    WriteReceipt,
+    BatchItem, BatchOutcome, ConditionalResult, ConditionalWrite, FailedOperation, KeyExplanation, ListQuery,
+    ListResult, OperationOptions, PutValue, ReadResult, UpdateReceipt, UpdateWrite, WriteReceipt,
 };
 use super::watch::{NoticeStream, WatchError, WatchQuery};
-use crate::admission::{NodeCapacity, TokenAccount};
+use crate::admission::TokenAccount;
 
 pub use super::admin::{
     BootstrapError, BootstrapOutcome, BootstrapParams, ClockView, ClusterView, EpochView, LeaseError, LocalView,
@@ -48,77 +47,48 @@ pub trait NodeService: Clone + Send + Sync + 'static {
         key: Key,
         options: OperationOptions,
     ) -> impl Future<Output = Result<WriteReceipt, FailedOperation>> + Send;
-    /// Atomically checks a condition and writes or deletes a key.
+    /// Atomically checks a condition and writes or deletes a key. It also returns the expiry time in Unix microseconds,
+    /// which for a retry is that of the attempt that was applied.
     fn write_if(
         &self,
         key: Key,
         write: ConditionalWrite,
         options: OperationOptions,
-    ) -> impl Future<Output = Result<ConditionalResult, FailedOperation>> + Send;
+    ) -> impl Future<Output = Result<(ConditionalResult, Option<u64>), FailedOperation>> + Send;
     /// Runs operations together, and returns an outcome for each. `None` means that nothing was changed, and that the
-    /// caller must run the operation on its own. The default returns `None` for all.
+    /// caller must run the operation on its own.
     fn batch(
         &self,
         items: Vec<BatchItem>,
-        _options: OperationOptions,
-    ) -> impl Future<Output = Vec<Option<BatchOutcome>>> + Send {
-        std::future::ready(vec![None; items.len()])
-    }
-    /// Like [`Self::put`], and also returns the expiry time in Unix microseconds. The default returns no time.
+        options: OperationOptions,
+    ) -> impl Future<Output = Vec<Option<BatchOutcome>>> + Send;
+    /// Like [`Self::put`], and also returns the expiry time in Unix microseconds.
     fn put_until(
         &self,
         key: Key,
         value: PutValue,
         options: OperationOptions,
-    ) -> impl Future<Output = Result<(WriteReceipt, Option<u64>), FailedOperation>> + Send {
-        async move { Ok((self.put(key, value, options).await?, None)) }
-    }
-    /// Like [`Self::write_if`], and also returns the expiry time. A retry gets that of the attempt that was applied.
-    fn write_if_until(
-        &self,
-        key: Key,
-        write: ConditionalWrite,
-        options: OperationOptions,
-    ) -> impl Future<Output = Result<(ConditionalResult, Option<u64>), FailedOperation>> + Send {
-        async move { Ok((self.write_if(key, write, options).await?, None)) }
-    }
-    /// Updates a key atomically. The default refuses, as a release without updates does.
+    ) -> impl Future<Output = Result<(WriteReceipt, Option<u64>), FailedOperation>> + Send;
+    /// Updates a key atomically.
     fn update(
         &self,
-        _key: Key,
-        _write: UpdateWrite,
-        _options: OperationOptions,
-    ) -> impl Future<Output = Result<UpdateReceipt, FailedOperation>> + Send {
-        let failure =
-            OperationFailure { kind: FailureKind::OldReplica, may_be_applied: false, required: 0, received: 0 };
-        std::future::ready(Err(FailedOperation { failure, epoch: EpochNumber(0), partition: None, replicas_total: 0 }))
-    }
+        key: Key,
+        write: UpdateWrite,
+        options: OperationOptions,
+    ) -> impl Future<Output = Result<UpdateReceipt, FailedOperation>> + Send;
     /// Returns the API address of a node in this zone that holds the key, if this node does not.
-    #[doc(hidden)]
-    fn replica_in_zone(&self, _key: &Key) -> Option<NodeAddress> {
-        None
-    }
+    fn replica_in_zone(&self, key: &Key) -> Option<NodeAddress>;
     /// Lists one page of keys in order.
     fn list(&self, query: ListQuery) -> impl Future<Output = Result<ListResult, FailedOperation>> + Send;
-    /// Streams the changes under a prefix, until the client disconnects or must switch to another node.
-    fn watch(&self, query: WatchQuery) -> impl Future<Output = Result<NoticeStream, WatchError>> + Send;
-    /// Like [`Self::watch`], within a token's share of watchers and memory.
-    fn watch_as(
+    /// Streams the changes under a prefix, until the client disconnects or must switch to another node. The watch counts
+    /// against the token's share of watchers and memory.
+    fn watch(
         &self,
         query: WatchQuery,
-        _account: Arc<TokenAccount>,
-    ) -> impl Future<Output = Result<NoticeStream, WatchError>> + Send {
-        self.watch(query)
-    }
-    /// Returns the capacity that the API shares with transfers. With `None`, the API uses its own.
-    fn capacity(&self) -> Option<Arc<NodeCapacity>> {
-        None
-    }
-    /// Returns the node's best estimate of the time, in Unix microseconds. The default is the wall clock.
-    #[doc(hidden)]
-    fn now_micros(&self) -> u64 {
-        crate::runtime::clock::wall_micros()
-    }
+        account: Arc<TokenAccount>,
+    ) -> impl Future<Output = Result<NoticeStream, WatchError>> + Send;
+    /// Returns the node's best estimate of the time, in Unix microseconds.
+    fn now_micros(&self) -> u64;
     /// Reports a key's version on each replica.
     fn explain(
         &self,
@@ -128,35 +98,22 @@ pub trait NodeService: Clone + Send + Sync + 'static {
     /// Returns this node's view of the cluster.
     fn view(&self) -> ClusterView;
     /// Returns the cluster id; `None` until this node has a ring.
-    fn cluster_id(&self) -> Option<ClusterId> {
-        self.view().cluster
-    }
+    fn cluster_id(&self) -> Option<ClusterId>;
     /// Asks every member for its report and assesses the cluster.
-    fn health(&self) -> impl Future<Output = HealthDocument> + Send {
-        std::future::ready(self.last_health())
-    }
-    /// Assesses the cluster without waiting, from the reports at hand. The default has none.
-    fn last_health(&self) -> HealthDocument {
-        kvnode_api::health::assess(&self.view().facts())
-    }
-    /// Durably records who requested an epoch, for the ring's history. The default does nothing.
-    fn note_actor(&self, _epoch: EpochNumber, _actor: String) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
-    }
-    /// Durably records a complete backup, or returns why it cannot. The default has no store.
-    fn record_backup(&self, _request: BackupRequest) -> impl Future<Output = Result<BackupDocument, String>> + Send {
-        std::future::ready(Err("this node has no store".to_owned()))
-    }
-    /// Sends an encoded API request to a peer, and returns the encoded response. The default has no peers.
-    #[doc(hidden)]
+    fn health(&self) -> impl Future<Output = HealthDocument> + Send;
+    /// Assesses the cluster without waiting, from the reports at hand.
+    fn last_health(&self) -> HealthDocument;
+    /// Durably records who requested an epoch, for the ring's history.
+    fn note_actor(&self, epoch: EpochNumber, actor: String) -> impl Future<Output = ()> + Send;
+    /// Durably records a complete backup, or returns why it cannot.
+    fn record_backup(&self, request: BackupRequest) -> impl Future<Output = Result<BackupDocument, String>> + Send;
+    /// Sends an encoded API request to a peer, and returns the encoded response.
     fn relay(
         &self,
-        _peer: NodeId,
-        _request: Bytes,
-        _deadline: Instant,
-    ) -> impl Future<Output = Result<Bytes, RelayError>> + Send {
-        std::future::ready(Err(RelayError::Unreachable))
-    }
+        peer: NodeId,
+        request: Bytes,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Bytes, RelayError>> + Send;
     /// Runs the `/livez` checks: the event loop responds, and the committer is not stuck.
     fn liveness(&self) -> Vec<ProbeCheck>;
     /// Runs the `/readyz` checks: the ring is known, the store is open, and the node is not draining.
@@ -184,16 +141,7 @@ pub trait NodeService: Clone + Send + Sync + 'static {
     /// Requests cluster-wide GC of all current tombstones, and returns the GC horizon in microseconds.
     fn forget_deletes(&self) -> u64;
     /// Returns the progress of reclaiming disk space. With `start`, first starts a run unless one is active.
-    fn reclaim(&self, _start: bool) -> kvnode_api::types::ReclaimDocument {
-        kvnode_api::types::ReclaimDocument::default()
-    }
+    fn reclaim(&self, start: bool) -> ReclaimDocument;
     /// Grants, renews, refuses or releases the operators' lease. A grant is durable. Safe to repeat.
     fn lease(&self, ask: lease::LeaseClaim) -> impl Future<Output = Result<lease::LeaseDecision, LeaseError>> + Send;
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    BootstrapOutcome as Bootstrapped, BootstrapParams as Bootstrap, ProbeCheck as Check, RecoveryOutcome as Recovered,
-    RingChangeOutcome as RingChanged, RingChangeView as ChangeView,
-};

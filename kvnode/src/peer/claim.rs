@@ -210,10 +210,6 @@ impl Drop for ProcessRegistration {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{NodeIdClaim as Claim, NodeIdConflict as Contest};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -360,7 +360,3 @@ async fn receive<T: AsyncRead + Unpin>(stream: &mut T) -> Result<Bytes, Handshak
     stream.read_exact(&mut body).await?;
     Ok(body.into())
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::HandshakeError as GreetingError;

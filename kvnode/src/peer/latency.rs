@@ -96,10 +96,6 @@ fn upper_bound(bucket: usize) -> u64 {
     ((1 << SUB_BITS | mantissa) << exponent) >> SUB_BITS
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::PeerLatency as Latency;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

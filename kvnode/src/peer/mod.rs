@@ -31,7 +31,7 @@ use protocol::digest::PartitionDigest;
 use protocol::id::{EpochNumber, NodeId, NodeName, PartitionId};
 use protocol::key::Key;
 use protocol::quorum::Consistency;
-use protocol::record::{Record, Version};
+use protocol::record::Record;
 use protocol::register;
 use protocol::stamp::Stamp;
 use protocol::watch::confirmation::ConfirmedPage;
@@ -62,13 +62,8 @@ pub enum PeerRequest {
     },
     /// Up to [`MAX_SHARED_REQUESTS`] replica requests in one message, each with its epoch.
     Many(Vec<(EpochNumber, register::ReplicaRequest)>),
-    /// A client operation, handed once to a replica that coordinates it. Never forwarded again.
-    Forward {
-        /// Epoch under which the target was chosen.
-        epoch: EpochNumber,
-        operation: ForwardedOperation,
-    },
-    /// Like `Forward`, with an absolute deadline so that time in transit counts.
+    /// A client operation, handed once to a replica that coordinates it. Never forwarded again. The deadline is
+    /// absolute, so that time in transit counts.
     ForwardUntil {
         /// The deadline, in microseconds of the sender's wall clock.
         until: u64,
@@ -95,7 +90,6 @@ pub enum PeerRequest {
         wait_millis: u32,
     },
     /// Like `Changes`, but with a filter, and the node confirms the current entries.
-    #[doc(hidden)]
     ConfirmedChanges { since: FeedStart, wait_millis: u32, filter: KeyFilter },
     /// The segment hashes of the partitions whose root hash differs from the caller's.
     Digests {
@@ -109,10 +103,8 @@ pub enum PeerRequest {
     /// Requests the node's report on its own health.
     Report,
     /// Like `Report`, and announces that the caller's own report has changed.
-    #[doc(hidden)]
     ReportChanged,
     /// An API request for the receiving node, as JSON that `api` defines.
-    #[doc(hidden)]
     Relay(Bytes),
     /// A message about atomic updates, encoded by `wire::update`.
     Update(Bytes),
@@ -142,8 +134,6 @@ pub enum ForwardedOperation {
         /// The value with expiry as an absolute hybrid time; none deletes.
         value: Option<protocol::record::Value>,
     },
-    /// A conditional write. Nodes refuse it in this form: they hand such writes over as [`PeerRequest::Update`].
-    Change { key: Key, consistency: Consistency, change: register::cas::CasWrite },
 }
 
 /// A range of the keys a node holds.
@@ -207,7 +197,7 @@ pub enum PeerReply {
     Register(register::ReplicaReply),
     /// To `Many`, in the order of the requests. `None` stands for a value that did not fit.
     Many(Vec<Option<register::ReplicaReply>>),
-    /// The result of a `Forward` request.
+    /// The result of a `ForwardUntil` request.
     Forward(ForwardReply),
     /// All records of a `WriteMany` request are durable.
     WrittenMany,
@@ -220,7 +210,6 @@ pub enum PeerReply {
     /// A page of the change feed, in reply to `Changes`.
     Changes(FeedPage),
     /// A page of the change feed and its confirmations, in reply to `ConfirmedChanges`.
-    #[doc(hidden)]
     ConfirmedChanges(ConfirmedPage),
     /// Partition digests, in reply to `Digests`.
     Digests(Vec<(PartitionId, PartitionDigest)>),
@@ -229,7 +218,6 @@ pub enum PeerReply {
     /// The health report, in reply to `Report`, as JSON that `node::status` defines.
     Report(Bytes),
     /// The response to a `Relay` request. The refusal `NotReplica` means that the API did not get the request.
-    #[doc(hidden)]
     Relay(Bytes),
     /// The encoded reply to an `Update` request.
     Update(Bytes),
@@ -239,7 +227,7 @@ pub enum PeerReply {
     Epoch(Bytes),
     /// The encoded reply to a `RingCommit` request.
     RingCommit(Bytes),
-    /// To any request but `Register` and `Forward` that the node did not carry out.
+    /// To any request but `Register` and `ForwardUntil` that the node did not carry out.
     Refused(register::ReplicaRefusal),
 }
 
@@ -257,8 +245,6 @@ pub enum ForwardReply {
         /// The replicas that had acknowledged the write when the reply was sent.
         acked: Vec<NodeName>,
     },
-    /// To `Change`: the condition does not hold for this version, which is the newest. Nothing was changed.
-    NotMet(Version),
     /// The operation failed. The failure shows whether it may have been applied.
     Failed(OperationFailure),
 }
@@ -292,7 +278,7 @@ pub enum FailureKind {
     NoRing,
     /// The receiver of a forwarded operation is not a replica of the key in its epoch.
     NotReplica,
-    /// A replica runs a release that does not support the conditional write or update.
+    /// A replica does not support the write. Only a node of release 0.8.0 can report this.
     OldReplica,
     /// The write has a TTL, and the receiving node's clock is wrong. Never sent between nodes.
     WrongClock,
@@ -338,9 +324,3 @@ pub trait PeerService: Send + Sync + 'static {
     /// Handles a request without blocking. Long work runs elsewhere and calls `respond` when it is done.
     fn handle(&self, from: &PeerIdentity, request: PeerRequest, deadline: Instant, respond: Responder);
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ForwardedOperation as Operation, MAX_SHARED_REQUESTS as MAX_MANY, TrafficClass as Class, handshake as greeting,
-};

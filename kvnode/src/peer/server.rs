@@ -456,7 +456,7 @@ fn refusal_replacing_reply(reply: &PeerReply, refusal: ReplicaRefusal) -> PeerRe
 fn refusal_for_request(request: &PeerRequest, refusal: ReplicaRefusal, kind: FailureKind) -> PeerReply {
     match request {
         PeerRequest::Register { .. } => PeerReply::Register(ReplicaReply::Refused(refusal)),
-        PeerRequest::Forward { .. } | PeerRequest::ForwardUntil { .. } => {
+        PeerRequest::ForwardUntil { .. } => {
             let failure = OperationFailure { kind, may_be_applied: false, required: 0, received: 0 };
             PeerReply::Forward(ForwardReply::Failed(failure))
         }
@@ -469,7 +469,6 @@ fn needs_verified_id(request: &PeerRequest) -> bool {
     match request {
         PeerRequest::Register { .. }
         | PeerRequest::Many(_)
-        | PeerRequest::Forward { .. }
         | PeerRequest::ForwardUntil { .. }
         | PeerRequest::WriteMany { .. }
         | PeerRequest::Scan(_)
@@ -570,10 +569,6 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
         None
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{MAX_UNAUTHENTICATED as MAX_UNPROVEN, ServerStatistics as Statistics};
 
 #[cfg(test)]
 mod tests {

@@ -295,10 +295,6 @@ impl ServerCertVerifier for ChainOnlyVerifier {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{PeerPemFiles as Pem, is_valid_for_name as proves_name};
-
 #[cfg(test)]
 mod tests {
     use super::*;

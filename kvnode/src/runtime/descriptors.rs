@@ -39,10 +39,6 @@ fn client_share(desired: usize, limit: u64) -> usize {
     desired.min(usize::try_from(free).unwrap_or(usize::MAX)).max(1)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{DescriptorLimits as Descriptors, raise_limit as provide};
-
 #[cfg(test)]
 mod tests {
     use super::*;

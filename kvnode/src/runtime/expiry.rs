@@ -17,7 +17,3 @@ pub fn set_certificate_expiry(seconds: i64) {
 pub fn certificate_expiry() -> Option<i64> {
     Some(CERTIFICATE_EXPIRY.load(Ordering::Relaxed)).filter(|end| *end != 0)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{certificate_expiry as certificate_end, set_certificate_expiry as set_certificate_end};

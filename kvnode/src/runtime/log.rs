@@ -164,10 +164,6 @@ fn write_all(target: &mut impl Write, bytes: &[u8]) -> usize {
     written
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::AsyncLog as Log;
-
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc::{Receiver, Sender, channel};

@@ -7,7 +7,6 @@ pub mod descriptors;
 pub mod expiry;
 pub mod log;
 pub(crate) mod recent_results;
-#[doc(hidden)]
 pub mod safeguard;
 pub(crate) mod sliced;
 pub(crate) mod wal_file;

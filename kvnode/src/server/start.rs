@@ -186,7 +186,7 @@ pub(super) fn node(inputs: NodeStart<'_>) -> Result<(Node, GossipHandle), Error>
         metrics: Metrics::new(),
         tasks,
     };
-    Ok((Node::start_within(parts, capacity)?, gossip))
+    Ok((Node::start(parts, capacity)?, gossip))
 }
 
 /// Disconnects gossip from the pool's events when dropped. The two hold each other, so without this neither they nor

@@ -503,11 +503,3 @@ fn load_in_memory_state(shared: &SharedStore) -> Result<(), engine::Error> {
     *shared.documents.write() = documents;
     Ok(())
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-impl Storage {
-    pub fn put_aside(&self) -> Option<&QuarantinedStore> {
-        self.quarantined()
-    }
-}

@@ -207,12 +207,3 @@ pub enum ReadError {
     #[error("the store is closed")]
     Closed,
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::engine::memory;
-#[doc(hidden)]
-pub use self::{
-    DiskFloor as Floor, ExpiryScan as Looked, QuarantinedStore as PutAside, ReclaimProgress as Reclaimed,
-    ScrubReport as Scrubbed, StorageConfig as Config, VoteCutoff as VotesBefore, WriteOrigin as Origin,
-};

@@ -4,17 +4,11 @@
 //! appended to the file in `KVSTORE_SKIP_LOG`. The make targets print it in their final summary, and count such a test
 //! as skipped instead of passed.
 
-#[doc(hidden)]
 pub mod executable;
-#[doc(hidden)]
 pub mod process;
-#[doc(hidden)]
 pub mod run;
-#[doc(hidden)]
 pub mod search;
-#[doc(hidden)]
 pub mod transcript;
-#[doc(hidden)]
 pub mod wait;
 
 use std::fs::OpenOptions;
@@ -22,7 +16,6 @@ use std::io::Write;
 use std::path::PathBuf;
 
 /// Reports that this test lacks a prerequisite. Fails the test in CI, which must have all of them.
-#[doc(hidden)]
 #[track_caller]
 pub fn skip(reason: &str) {
     skip_optional(reason);
@@ -33,7 +26,6 @@ pub fn skip(reason: &str) {
 }
 
 /// Reports a part of a test whose prerequisite CI does not need to have.
-#[doc(hidden)]
 pub fn skip_optional(reason: &str) {
     let notice = format!("LEFT OUT: {reason}\n");
     drop(std::io::stderr().write_all(notice.as_bytes()));
@@ -41,7 +33,6 @@ pub fn skip_optional(reason: &str) {
 }
 
 /// Returns whether a program is in `PATH` or in the directories for administrators. If not, calls [`skip`].
-#[doc(hidden)]
 #[track_caller]
 pub fn requires(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -54,7 +45,6 @@ pub fn requires(program: &str) -> bool {
 }
 
 /// Reads a file below `docs/`. Unlike with `include_str!`, an edit of the manual then compiles no test again.
-#[doc(hidden)]
 pub fn manual(path: &str) -> &'static str {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(path);
     std::fs::read_to_string(file).unwrap_or_else(|error| panic!("cannot read docs/{path}: {error}")).leak()

@@ -58,8 +58,8 @@ impl ScriptedEndpoint {
                 requests.push(read_message(&mut stream).await);
                 let time = time.map(|time| format!("kv-time: {time}\r\n")).unwrap_or_default();
                 let response = format!(
-                    "HTTP/1.1 {status} \r\n{time}etag: \"1-a-0\"\r\nkv-epoch: 1\r\nkv-acks: replicas=3/3; zones=3\r\n\
-                     connection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                    "HTTP/1.1 {status} \r\n{time}etag: \"1-a-0\"\r\nkv-version: 1\r\nkv-epoch: 1\r\n\
+                     kv-acks: replicas=3/3; zones=3\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
                     body.len()
                 );
                 stream.write_all(response.as_bytes()).await.expect("sent");
@@ -113,11 +113,10 @@ async fn stale_write_takes_a_new_time_only_if_no_attempt_is_in_doubt() {
 }
 
 #[tokio::test]
-async fn old_nodes_and_caller_supplied_keys_get_no_issue_time() {
+async fn caller_supplied_key_gets_no_issue_time() {
     let (endpoint, client) = ScriptedEndpoint::start(&ProcessCluster::prepare(3).await).await;
-    let script = [(200, None, ""), (201, None, ""), (201, Some(1000), ""), (201, Some(1000), "")];
+    let script = [(200, Some(1000), ""), (201, Some(1000), ""), (201, Some(1000), "")];
     let work = async {
-        write(&client, &Precondition::Absent).await.expect("written");
         write(&client, &Precondition::Absent).await.expect("written");
         client
             .put_if(b"k", Bytes::new(), &PutOptions::default(), &Precondition::Absent, Some("mine"))
@@ -125,8 +124,8 @@ async fn old_nodes_and_caller_supplied_keys_get_no_issue_time() {
             .expect("written");
     };
     let ((), requests) = endpoint.serve(&script, work).await;
-    assert_eq!(issue_times(&requests), [0; 4]);
-    assert!(requests[1..].iter().all(|it| header(it, "kv-operation").is_some() && header(it, "kv-session").is_none()));
+    assert_eq!(issue_times(&requests), [0, 1, 0]);
+    assert_eq!((header(&requests[2], "kv-operation"), header(&requests[2], "kv-session")), (Some("mine"), None));
 }
 
 #[tokio::test]

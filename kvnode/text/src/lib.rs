@@ -1,9 +1,9 @@
 //! The one reader of text files in kvnode and kvctl.
 //!
-//! It accepts UTF-8 with or without a byte order mark, UTF-16 in either byte order (Notepad, PowerShell's `>`), and
-//! CRLF. [`read`] and [`read_bytes`] load a small file whole; [`Decoder`] converts a stream of any length.
+//! It accepts UTF-8 with or without a byte order mark, UTF-16 with one (Notepad, PowerShell's `>`), and CRLF. [`read`] and
+//! [`read_bytes`] load a small file whole; [`Decoder`] converts a stream of any length.
 //!
-//! Legacy code pages are not guessed, because a wrong guess would change data silently. Errors do not name the file:
+//! Nothing else is guessed or repaired, because a wrong guess would change data silently. Errors do not name the file:
 //! the caller knows its path and its purpose.
 
 mod decoder;
@@ -15,7 +15,7 @@ use std::path::Path;
 pub use decoder::Decoder;
 
 /// The byte order mark in UTF-8.
-pub const BOM: &[u8] = b"\xef\xbb\xbf";
+const BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// Reads a text file of at most `limit` bytes.
 ///
@@ -28,7 +28,7 @@ pub fn read(path: &Path, limit: u64) -> io::Result<String> {
 /// Like [`read`], but leaves invalid UTF-8 in place, for parsers that skip it or report it themselves.
 ///
 /// # Errors
-/// The file cannot be read, is longer than `limit` ([`io::ErrorKind::FileTooLarge`]), or is invalid UTF-16.
+/// The file cannot be read, is longer than `limit` ([`io::ErrorKind::FileTooLarge`]), or [`normalize`] refuses it.
 pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
@@ -41,31 +41,42 @@ pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 /// Converts the content of a file to UTF-8 with LF line endings and no byte order mark.
 ///
 /// # Errors
-/// It is invalid UTF-16, or UTF-32.
+/// It has another encoding or other line endings, or a byte order mark after its start.
 pub fn normalize(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut decoded = Vec::with_capacity(bytes.len());
     Decoder::new(bytes)?.read_to_end(&mut decoded)?;
-    // Without any LF, a CR can only be the line ending of classic Mac OS.
-    let ending = if decoded.contains(&b'\n') { b'\n' } else { b'\r' };
+
     let mut text = Vec::with_capacity(decoded.len());
-    for line in decoded.split_inclusive(|byte| *byte == ending) {
-        text.extend_from_slice(line_content(line));
-        if line.last() == Some(&ending) {
-            text.push(b'\n');
+    for (index, line) in decoded.split_inclusive(|byte| *byte == b'\n').enumerate() {
+        let invalid = |reason| io::Error::new(io::ErrorKind::InvalidData, format!("line {}: {reason}", index + 1));
+        refuse_inner_mark(line).map_err(invalid)?;
+        let content = line_content(line);
+        if content.contains(&b'\r') {
+            return Err(invalid("there is a carriage return without a line feed; save the file with LF or CRLF"));
         }
+
+        text.extend_from_slice(content);
+        text.extend(line.ends_with(b"\n").then_some(b'\n'));
     }
     Ok(text)
 }
 
-/// A line without its ending, and without the byte order mark that concatenating two files leaves at its start.
+/// Returns a line without its LF or CRLF. The last line may have lost its LF, as in a shell's `$(...)`.
 #[must_use]
 pub fn line_content(line: &[u8]) -> &[u8] {
-    let mut line = line.strip_prefix(BOM).unwrap_or(line);
-    // A file that was converted twice has CR CR LF.
-    while let [rest @ .., b'\r' | b'\n'] = line {
-        line = rest;
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
+    line.strip_suffix(b"\r").unwrap_or(line)
+}
+
+/// Refuses a decoded line that starts with a byte order mark, which would become an invisible part of a name.
+///
+/// # Errors
+/// The cause and its fix.
+pub fn refuse_inner_mark(line: &[u8]) -> Result<(), &'static str> {
+    if line.starts_with(BOM) {
+        return Err("it starts with a byte order mark, as where two files were joined; remove the mark");
     }
-    line
+    Ok(())
 }
 
 /// Checks that bytes are UTF-8.
@@ -80,10 +91,6 @@ pub fn decode_utf8(bytes: Vec<u8>) -> io::Result<String> {
     })
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::decode_utf8 as utf8;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -92,37 +99,50 @@ mod tests {
         normalize(bytes).and_then(decode_utf8).map_err(|error| error.to_string())
     }
 
+    /// Whatever is not promised must be refused, and never give another text.
     #[test]
-    fn every_encoding_and_line_ending_gives_the_same_text() {
+    fn every_encoding_and_line_ending_gives_the_same_text_or_names_the_cause() {
         let expected = "name = \"zo\u{eb} \u{1f511}\"\n\nzone = 1\n";
         for (ending, mark) in ["\n", "\r\n", "\r", "\r\r\n"].into_iter().flat_map(|end| [(end, ""), (end, "\u{feff}")])
         {
             let saved = format!("{mark}{}", expected.replace('\n', ending));
-            let little: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            let big: Vec<u8> = saved.encode_utf16().flat_map(u16::to_be_bytes).collect();
-            for bytes in [saved.as_bytes(), &little, &big] {
-                assert_eq!(text(bytes).as_deref(), Ok(expected), "{bytes:?}");
+            let encodings: [(Vec<u8>, bool); 5] = [
+                (saved.clone().into_bytes(), true),
+                (saved.encode_utf16().flat_map(u16::to_le_bytes).collect(), !mark.is_empty()),
+                (saved.encode_utf16().flat_map(u16::to_be_bytes).collect(), !mark.is_empty()),
+                (saved.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(), false),
+                (saved.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(), false),
+            ];
+            for (bytes, is_supported) in encodings {
+                let read = text(&bytes);
+                if !is_supported {
+                    assert!(read.unwrap_err().contains("UTF-32, or UTF-16 without a byte order mark"), "{bytes:?}");
+                } else if ["\n", "\r\n"].contains(&ending) {
+                    assert_eq!(read.as_deref(), Ok(expected), "{bytes:?}");
+                } else {
+                    assert!(read.unwrap_err().starts_with("line 1: there is a carriage return"), "{bytes:?}");
+                }
             }
         }
     }
 
     #[test]
-    fn short_and_concatenated_files_are_read() {
-        for (bytes, expected) in [(&b""[..], ""), (b"a", "a"), (BOM, ""), (b"\xff\xfe", ""), (b"a\rb\n", "a\rb\n")] {
+    fn short_files_are_read() {
+        for (bytes, expected) in [(&b""[..], ""), (b"a", "a"), (b"a\r", "a"), (BOM, ""), (b"\xff\xfe", "")] {
             assert_eq!(text(bytes).as_deref(), Ok(expected), "{bytes:?}");
         }
-        assert_eq!(text("\u{feff}a\r\n\u{feff}b".as_bytes()).as_deref(), Ok("a\nb"));
     }
 
     #[test]
-    fn unsupported_encoding_errors_state_the_cause() {
+    fn damaged_text_is_refused_with_its_cause() {
         for (bytes, expected) in [
-            (&b"a\nzo\xeb\n"[..], "line 2 is not UTF-8; save the file as UTF-8"),
-            (b"\xff\xfe\0\0a\0\0\0", "it is UTF-32; save the file as UTF-8"),
-            (b"\xff\xfea\0b", "it starts as UTF-16 but is truncated or corrupt; save the file as UTF-8"),
-            (b"\xff\xfe\0\xd8a\0", "it starts as UTF-16 but is truncated or corrupt; save the file as UTF-8"),
+            (&b"a\nzo\xeb\n"[..], "line 2 is not UTF-8"),
+            ("\u{feff}a\r\n\u{feff}b".as_bytes(), "line 2: it starts with a byte order mark"),
+            (b"\xff\xfea\0b", "it starts as UTF-16 but is truncated or corrupt"),
+            (b"\xff\xfe\0\xd8a\0", "it starts as UTF-16 but is truncated or corrupt"),
+            (b"\xff\xfea\0\0\xd8", "it starts as UTF-16 but is truncated or corrupt"),
         ] {
-            assert_eq!(text(bytes), Err(expected.to_owned()));
+            assert!(text(bytes).unwrap_err().starts_with(expected), "{bytes:?}");
         }
     }
 

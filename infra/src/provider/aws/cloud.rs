@@ -48,7 +48,6 @@ impl Aws {
     }
 
     /// Keeps the connection, and takes secrets and binaries from `material` instead.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_material(self, material: Arc<dyn MaterialSource>) -> Self {
         Self { material, ..self }
@@ -111,7 +110,6 @@ impl Aws {
     ///
     /// # Errors
     /// See [`Aws::renew_parameter`].
-    #[doc(hidden)]
     pub async fn reimport_certificate(&self, desired: &[DesiredResource]) -> Result<(), CloudFailure> {
         let is_balancer_certificate =
             |resource: &&DesiredResource| resource.key.kind == Kind::Certificate && resource.key.role == "lb";
@@ -149,7 +147,6 @@ impl Aws {
     ///
     /// # Errors
     /// The bucket cannot be listed.
-    #[doc(hidden)]
     pub async fn newest_binary(&self, name: &str) -> Result<Option<String>, CloudFailure> {
         Ok(bucket::none_if_gone(bucket_content::find_newest_binary(&self.clients, name).await)?.flatten())
     }
@@ -158,7 +155,6 @@ impl Aws {
     ///
     /// # Errors
     /// The download failed.
-    #[doc(hidden)]
     pub async fn read_binary(&self, name: &str, sha256: &str, program: &str) -> Result<Option<Vec<u8>>, CloudFailure> {
         read_object(&self.clients, name, &Object::file_path(sha256, program), MAX_ARTIFACT_BYTES).await
     }
@@ -167,7 +163,6 @@ impl Aws {
     ///
     /// # Errors
     /// The bucket cannot be listed; nothing was changed.
-    #[doc(hidden)]
     pub async fn foreign_object(&self, name: &str) -> Result<Option<String>, CloudFailure> {
         Ok(bucket::none_if_gone(bucket_content::find_foreign_object(&self.clients, name).await)?.flatten())
     }
@@ -176,7 +171,6 @@ impl Aws {
     ///
     /// # Errors
     /// S3 refuses or does not respond; the call can be repeated.
-    #[doc(hidden)]
     pub async fn release_bucket(&self, name: &str) -> Result<(), CloudFailure> {
         bucket::release(&self.clients, name).await
     }

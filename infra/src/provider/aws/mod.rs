@@ -27,20 +27,15 @@ mod ssm;
 mod surroundings;
 mod topic;
 
-#[doc(hidden)]
 pub use alert_status::{AlarmState, TopicProblem, check_topic, has_added_subscriptions, read_alarm_states};
 pub use client::clients::{AwsClients, AwsOptions, CallerIdentity, ConnectError, configured_region};
 pub use client::connector::{CallLog, LoggedCall, is_loopback};
 pub use cloud::Aws;
 pub use ec2::address_probe::probe_addresses;
-#[doc(hidden)]
 pub use ec2::discovery::{DiscoveredCluster, discover_clusters};
 pub use ec2::existing_vpc::vpc_layout;
-#[doc(hidden)]
 pub use ec2::image::{ImageSummary, describe_image};
-#[doc(hidden)]
 pub use ec2::instance_health::{InstanceHealth, find_retired_instances, lacks_device, read_instance_health};
-#[doc(hidden)]
 pub use iam::role::upgrade_role;
 pub use material::{
     CertificateMaterial, MAX_ARTIFACT_BYTES, MAX_PEM_BYTES, MAX_SECRET_BYTES, MaterialError, MaterialSource, Secret,
@@ -50,13 +45,11 @@ pub use preflight::{
     ExistingReferences, PreflightProblem, PreflightReport, PreflightTopic, needs_preflight, preflight_existing,
     run_preflight,
 };
-#[doc(hidden)]
 pub use preflight::{
     InternetUse, TypeOffer, free_addresses, preflight_boot_access, preflight_launches, preflight_public_access,
     preflight_resources, preflight_services, read_offers,
 };
 pub use s3::objects::{BucketClient, StoredObject};
-#[doc(hidden)]
 pub use s3::record::{RecordStore, StoredRecord};
 pub use s3::state_bucket::{StateBucket, StateBucketError, StateBucketStatus};
 pub use s3::upload::Upload;
@@ -126,13 +119,3 @@ dispatch::table! {
         alarm => [Alarm],
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AwsClients as Clients, AwsOptions as Options, BucketClient as Objects, CallerIdentity as Caller,
-    ExistingReferences as Named, MaterialSource as Material, PreflightProblem as Problem, PreflightReport as Preflight,
-    PreflightTopic as Topic, SharedStateStore as Shared, SsmScript as Script, SsmSession as Session,
-    StateBucketStatus as StateBucketStanding, read_group_inventory as all_groups, read_surroundings as surroundings,
-    run_preflight as preflight, take_snapshot as snapshot,
-};

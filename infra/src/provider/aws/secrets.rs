@@ -18,7 +18,6 @@ const GET_PARAMETER: &str = "ssm:GetParameter";
 /// Maximum number of parts of a token list.
 const MAX_PARTS: usize = 999;
 
-#[doc(hidden)]
 impl AwsClients {
     /// Creates a secret, encrypted with `kms_key` or the account's default key. It is safe to repeat.
     ///

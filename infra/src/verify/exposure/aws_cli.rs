@@ -53,7 +53,6 @@ struct DescribedPeer {
 ///
 /// # Errors
 /// The text is not that command's JSON.
-#[doc(hidden)]
 pub fn read_described_groups(text: &str) -> Result<Inventory, serde_json::Error> {
     let DescribedGroups { security_groups, next_token } = serde_json::from_str(text)?;
     let mut name_counts: BTreeMap<String, usize> = BTreeMap::new();

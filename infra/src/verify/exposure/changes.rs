@@ -25,7 +25,6 @@ const LARGE_BLOCK_PREFIX: u8 = 16;
 type GroupVersion<'a> = (&'a InventoryIndex<'a>, Option<&'a InventoryGroup>);
 
 /// Compares the inventory of a plan with its prior state. Groups whose traffic stays the same are left out.
-#[doc(hidden)]
 #[must_use]
 pub fn list_changes(inventory: &Inventory) -> Vec<GroupChange> {
     let empty = Inventory::default();

@@ -38,37 +38,27 @@ pub struct Inventory {
     /// The query for groups or rules that AWS refused.
     pub refused: Option<UnseenQuery>,
     /// The reason why the input may lack groups or rules.
-    #[doc(hidden)]
     pub gap: Option<InputGap>,
     /// The addresses that a plan creates, by the Terraform reference that rules hold in place of a CIDR block.
-    #[doc(hidden)]
     pub own_addresses: BTreeMap<String, OwnAddress>,
     /// The places in the Terraform source, by the address of a group, rule or member.
-    #[doc(hidden)]
     pub locations: BTreeMap<String, SourceLocation>,
     /// The listeners of network load balancers, and their targets.
-    #[doc(hidden)]
     pub forwarding: Forwarding,
     /// The launch templates, and the users whose template is in no resource of their own configuration.
-    #[doc(hidden)]
     pub launches: Launches,
     /// The configured port of each database, by its place.
-    #[doc(hidden)]
     pub database_ports: BTreeMap<String, u16>,
     /// The names of the groups that data sources look up, by id.
-    #[doc(hidden)]
     pub looked_up_names: BTreeMap<String, String>,
     /// Whether a group that the input lacks is taken to belong to another stack. It then gets a note rather than an
     /// unknown finding.
-    #[doc(hidden)]
     pub tolerates_unseen_groups: bool,
     /// The groups before a plan is applied.
-    #[doc(hidden)]
     pub prior: Option<Box<Inventory>>,
 }
 
 /// The reason why an input is incomplete.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InputGap {
     /// Planning failed.
@@ -91,7 +81,6 @@ impl InputGap {
 }
 
 /// An address or block that AWS assigns to a resource of the plan, such as an Elastic IP.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OwnAddress {
     pub is_public: bool,
@@ -99,7 +88,6 @@ pub struct OwnAddress {
 }
 
 /// A rule with values that are known only after the apply.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PossibleRule {
     pub place: String,
@@ -124,25 +112,17 @@ pub struct InventoryGroup {
     pub rules: Vec<(String, SecurityGroupRule)>,
     /// Terraform addresses of inbound rules about which nothing is known.
     pub unknown: Vec<String>,
-    #[doc(hidden)]
     pub possible_rules: Vec<PossibleRule>,
     /// Whether a plan creates the group, so that no resource outside the plan uses it.
-    #[doc(hidden)]
     pub is_new: bool,
     /// Whether the group belongs to another configuration, so that it may have further rules.
-    #[doc(hidden)]
     pub is_foreign: bool,
     /// Further words by which a `denied` row names the group, such as its name before a plan.
-    #[doc(hidden)]
     pub aliases: Vec<String>,
     /// The addresses of the rules whose peers are sensitive.
-    #[doc(hidden)]
     pub sensitive_peers: BTreeSet<String>,
-    #[doc(hidden)]
     pub has_sensitive_ports: bool,
-    #[doc(hidden)]
     pub has_sensitive_name: bool,
-    #[doc(hidden)]
     pub has_sensitive_id: bool,
 }
 
@@ -213,7 +193,6 @@ impl Addressing {
 }
 
 /// Launch templates and their users, kept to be joined across stacks.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Launches {
     pub(crate) templates: Vec<LaunchTemplate>,
@@ -271,7 +250,6 @@ pub(crate) struct TemplateUser {
 }
 
 /// The listeners and targets of network load balancers. They refer to each other by id, also across stacks.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Forwarding {
     pub(crate) listeners: Vec<Listener>,
@@ -322,7 +300,3 @@ pub struct InventorySubnet {
     /// The id of the subnet's network ACL, and its entries.
     pub acl: Option<(String, Vec<SnapshotAclEntry>)>,
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{GroupMember as Member, InventoryGroup as Group, InventorySubnet as Subnet};

@@ -25,7 +25,6 @@ mod sets;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use self::{aws_cli::read_described_groups, changes::list_changes};
 
 use self::arrival::{ArrivalTracer, PublicMembers};
@@ -63,7 +62,6 @@ pub fn verify(inventory: &Inventory, rows: &[DeniedRow]) -> VerifyReport {
 }
 
 /// Runs the exposure checks on the packets that a plan admits and its prior state does not.
-#[doc(hidden)]
 #[must_use]
 pub fn verify_changes(inventory: &Inventory, rows: &[DeniedRow]) -> VerifyReport {
     run_checks(inventory, rows, ReviewScope::Changes)
@@ -71,7 +69,6 @@ pub fn verify_changes(inventory: &Inventory, rows: &[DeniedRow]) -> VerifyReport
 
 /// Describes what the checks leave out if the inventory assumes that missing groups belong to other Terraform stacks.
 /// `only_changes` means that a plan is compared with its prior state, which alone reveals newly exposed resources.
-#[doc(hidden)]
 #[must_use]
 pub fn unseen_group_notes(inventory: &Inventory, rows: &[DeniedRow], only_changes: bool) -> Vec<String> {
     if !inventory.tolerates_unseen_groups {

@@ -58,7 +58,6 @@ pub struct FlowBlockage {
     /// Whether the desired configuration would block the packet too.
     pub by_design: bool,
     /// Whether the packet is not dropped there, but takes an unintended route that cannot be followed.
-    #[doc(hidden)]
     pub is_diverted: bool,
 }
 

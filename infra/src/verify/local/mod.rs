@@ -227,10 +227,3 @@ fn as_ipv4(ip: IpAddr) -> Option<std::net::Ipv4Addr> {
         IpAddr::V6(ip) => ip.to_ipv4_mapped(),
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    BoundSocket as Socket, LocalMachineSnapshot as Machine, LocalNodeState as State, NodeListener as Service,
-    PortProbe as Probe, PortProbeOutcome as Answer, PortProbeResult as Dial, VerifiedNode as Node,
-};

@@ -5,6 +5,7 @@
 
 use super::{VerifyDocument, acceptance_line, evidence_rows, finding_line, is_confirmed};
 use crate::verify::finding::{CheckOutcome, CheckResult, Finding, Severity};
+use crate::verify::xml::escape_xml;
 
 /// Renders the report as JUnit XML.
 #[must_use]
@@ -98,21 +99,4 @@ fn format_finding(finding: &Finding) -> String {
         text.push_str(&format!("\n{title}: {row}"));
     }
     text
-}
-
-fn escape_xml(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
-            '&' => safe.push_str("&amp;"),
-            '<' => safe.push_str("&lt;"),
-            '>' => safe.push_str("&gt;"),
-            '"' => safe.push_str("&quot;"),
-            '\n' | '\t' => safe.push(letter),
-            // XML 1.0 has no way to write these at all.
-            letter if letter.is_control() || matches!(letter, '\u{fffe}' | '\u{ffff}') => {}
-            letter => safe.push(letter),
-        }
-    }
-    safe
 }

@@ -24,10 +24,8 @@ use crate::resource::Kind;
 
 pub use junit::render_junit;
 pub(super) use markdown::escape_cell;
-#[doc(hidden)]
 pub use redaction::redact_text;
 pub use sarif::render_sarif;
-#[doc(hidden)]
 pub use screen::{ReportRoom, render_screen, screen_rank};
 pub use table::{ReportHighlight, finding_line, headline, render_table};
 
@@ -44,7 +42,6 @@ pub enum ReportSource {
     /// An observation of the local machine.
     Local,
     /// The output of `aws ec2 describe-security-groups`.
-    #[doc(hidden)]
     DescribeSecurityGroups,
 }
 
@@ -81,15 +78,12 @@ pub struct VerifyDocument {
     /// The findings, sorted by descending severity.
     pub findings: Vec<Finding>,
     /// The traffic that a plan opens and closes, if it was compared with its prior state.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changes: Option<Vec<GroupChange>>,
     /// Remarks on the input, such as the parts that were not checked.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
     /// The matrix of sources and roles, if reachability alone was verified.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reachability: Option<super::matrix::TrafficMatrix>,
 }
@@ -127,7 +121,6 @@ impl VerifyDocument {
     }
 
     /// Replaces these values in all findings and notes, and drops the witness of a finding that had one of them.
-    #[doc(hidden)]
     pub fn redact(&mut self, values: &[String]) {
         for finding in &mut self.findings {
             redaction::redact_finding(finding, values);
@@ -275,10 +268,3 @@ pub(super) fn pluralize(count: usize, noun: &str) -> String {
 fn is_confirmed(finding: &Finding) -> bool {
     finding.status == FindingStatus::Fail
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    CheckCounts as Counts, ReportHighlight as Mark, ReportSource as Origin, VerifyDocument as Document,
-    render_junit as junit, render_markdown as markdown, render_sarif as sarif, render_table as table,
-};

@@ -11,7 +11,6 @@ use super::{VerifyDocument, is_confirmed, severity_name};
 use crate::verify::finding::{Finding, Severity};
 
 /// The room that a report has.
-#[doc(hidden)]
 pub struct ReportRoom<'a> {
     pub rows: usize,
     /// Counts the rows that a text takes.
@@ -19,7 +18,6 @@ pub struct ReportRoom<'a> {
 }
 
 /// Renders the report, and says what it omits for lack of room.
-#[doc(hidden)]
 pub fn render_screen(
     document: &VerifyDocument,
     paint: &dyn Fn(ReportHighlight, &str) -> String,
@@ -71,7 +69,6 @@ fn fitting_counts(
 }
 
 /// Ranks a finding for a terminal, lowest first: reachable ones, then the others, then accepted ones.
-#[doc(hidden)]
 #[must_use]
 pub fn screen_rank(finding: &Finding) -> impl Ord + use<> {
     let witness = finding.witness.as_ref();

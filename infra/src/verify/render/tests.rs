@@ -277,7 +277,7 @@ fn renders_sarif_log() {
                   }
                 }
               ],
-              "semanticVersion": "0.8.0"
+              "semanticVersion": "0.9.0"
             }
           }
         }

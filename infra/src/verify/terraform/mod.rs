@@ -25,7 +25,6 @@ mod tests;
 
 pub use details::{ResourceLocation, TerraformDetails, UnknownAttribute};
 pub use inventory::{AllGroups, read_all_groups};
-#[doc(hidden)]
 pub use {
     formats::known_refusal,
     inventory::{UndecidedBlocks, read_all_groups_with_source, read_unit},
@@ -59,22 +58,16 @@ pub enum ReadError {
     NotTerraform { format: String },
     #[error("its modules are nested too deeply")]
     TooDeep,
-    #[doc(hidden)]
     #[error("it does not list the resources of a plan or a state")]
     NoResources,
-    #[doc(hidden)]
     #[error("it is the output of `aws ec2 describe-security-groups`")]
     DescribedGroups,
-    #[doc(hidden)]
     #[error("planning failed, so the plan lacks resources")]
     Errored,
-    #[doc(hidden)]
     #[error("it is a state of version {version}, the format before Terraform 0.12")]
     OldState { version: u64 },
-    #[doc(hidden)]
     #[error("it holds only the settings of a backend, which stores the state itself")]
     BackendSettings,
-    #[doc(hidden)]
     #[error("it has the extra lines that the wrapper of the setup-terraform action prints")]
     WrapperOutput,
 }
@@ -139,7 +132,6 @@ pub fn read(text: &str, network: &Network) -> Result<TerraformReading, ReadError
 ///
 /// # Errors
 /// See [`ReadError`].
-#[doc(hidden)]
 pub fn sensitive_strings(text: &str) -> Result<Vec<String>, ReadError> {
     let document = TerraformJson::parse(text)?;
     let mut texts: Vec<String> = document.items.iter().flat_map(sensitive::texts_of).collect();
@@ -147,9 +139,3 @@ pub fn sensitive_strings(text: &str) -> Result<Vec<String>, ReadError> {
     texts.dedup();
     Ok(texts)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ResourceLocation as Place, TerraformDetails as Details, TerraformReading as Reading, UnknownAttribute as Unknown,
-};

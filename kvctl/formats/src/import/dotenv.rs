@@ -46,6 +46,10 @@ pub(super) fn read(source: impl BufRead, collector: &mut EntryCollector<'_>) -> 
     let mut unclosed = None;
     while let Some((number, line)) = lines.next()? {
         let place = InputPosition::Line(number);
+        if let Err(reason) = text_file::refuse_inner_mark(line) {
+            collector.record(place, Err(reason.to_owned()));
+            continue;
+        }
         match decode_utf8(text_file::line_content(line)) {
             Ok(line) => {
                 unclosed = match unclosed {

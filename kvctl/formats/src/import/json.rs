@@ -37,6 +37,10 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
     let mut intact_lines = 0;
     while let Some((number, raw)) = lines.next()? {
         let place = InputPosition::Line(number);
+        if let Err(reason) = text_file::refuse_inner_mark(raw) {
+            collector.record(place, Err(reason.to_owned()));
+            continue;
+        }
         let line = text_file::line_content(raw);
         if line.starts_with(backup::HEADER_PREFIX) {
             if let Some(previous_backup) = &current_backup {

@@ -150,10 +150,3 @@ impl<R: Read> Read for CrToLf<R> {
         Ok(count)
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ConversionReport as Report, ConvertOptions as Options, ImportFormat as Format, StagedEntries as Staged,
-    ValueEncoding as Values,
-};

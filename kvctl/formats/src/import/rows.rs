@@ -53,10 +53,12 @@ impl CsvDialect {
         let mut row = CsvRow::default();
         let mut open_cell = None;
         let mut length = 0;
-        while let Some((number, mut line)) = lines.next()? {
+        while let Some((number, line)) = lines.next()? {
             if open_cell.is_none() {
                 row.first_line = number;
-                line = line.strip_prefix(text_file::BOM).unwrap_or(line);
+                if let Err(error) = text_file::refuse_inner_mark(line) {
+                    return Ok(Some(CsvRow { last_line: number, error: Some(error), ..row }));
+                }
             }
             row.last_line = number;
             length += line.len() as u64;

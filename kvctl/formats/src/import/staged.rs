@@ -35,7 +35,6 @@ impl StagedEntries {
     }
 
     /// Moves the entries into the empty `file`, in key order.
-    #[doc(hidden)]
     pub fn sorted(self, mut file: File) -> io::Result<Self> {
         sorted::copy(self.lines.into_inner().get_mut(), &mut BufWriter::new(&file), sorted::BYTES_PER_PASS)?;
         file.rewind()?;
@@ -43,7 +42,6 @@ impl StagedEntries {
     }
 
     /// Returns to the first entry.
-    #[doc(hidden)]
     pub fn rewind(&mut self) -> io::Result<()> {
         self.lines.rewind()
     }

@@ -260,7 +260,7 @@ mod tests {
 
     fn session(dir: &Path) -> Session {
         let global = GlobalArgs { state_dir: Some(dir.to_owned()), ..GlobalArgs::default() };
-        Session::new(Settings::resolve(&global, &Environment::default()).expect("resolved"))
+        Session::new(crate::cli::grammar, Settings::resolve(&global, &Environment::default()).expect("resolved"))
     }
 
     /// Creates a cluster directory as `up` does or, without `account`, as kvctl 0.1 did (no `place.json`).

@@ -26,9 +26,7 @@ pub(super) async fn deliver(
     }
 
     let expected = ExpectedCredentials { dir: cluster.dir(), files, running: &running, is_rotation: false };
-    let mut unconfirmed = expected.wait(async || change.fetch_metrics().await).await?;
-    // Nodes before release 0.4.0 do not report what they have loaded, so no confirmation is expected from them.
-    unconfirmed.retain(|(_, reason)| *reason != Unconfirmed::OldRelease);
+    let unconfirmed = expected.wait(async || change.fetch_metrics().await).await?;
 
     let any_node_has_old_files = unconfirmed.iter().any(|(_, reason)| matches!(reason, Unconfirmed::Stale(_)));
     if any_node_has_old_files {
@@ -60,9 +58,6 @@ pub(super) async fn deliver_step(
     let unconfirmed = expected.wait(async || change.fetch_metrics().await).await?;
     if unconfirmed.is_empty() {
         Ok(())
-    } else if unconfirmed.iter().any(|(_, reason)| *reason == Unconfirmed::OldRelease) {
-        Err(CommandError::new(Exit::Refused, describe_unconfirmed(&unconfirmed))
-            .hint("upgrade all nodes first: kvctl rolling-restart --upgrade PATH"))
     } else {
         Err(CommandError::new(Exit::Partial, describe_unconfirmed(&unconfirmed))
             .hint("to find the cause: kvctl cluster status"))

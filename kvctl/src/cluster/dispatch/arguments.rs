@@ -45,11 +45,6 @@ impl<'a> ClusterArguments<'a> {
         Self { name, file, scope: ProviderScope::Only(Provider::Aws), ..Self::default() }
     }
 
-    /// The arguments that select a local cluster.
-    pub(crate) fn local(name: Option<&'a str>) -> Self {
-        Self { name, scope: ProviderScope::Only(Provider::Local), ..Self::default() }
-    }
-
     /// Allows a cluster that does not exist yet.
     pub(crate) fn or_new(self) -> Self {
         Self { may_create: true, ..self }

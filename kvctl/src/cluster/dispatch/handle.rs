@@ -4,8 +4,10 @@
 //! without a restart.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use infra::topology::{NodeName, Topology, ZoneName};
+use kvnode_runtime::clock;
 
 use super::arguments::ClusterArguments;
 use super::target::Target;
@@ -21,10 +23,15 @@ use crate::provider::hosts::inventory::{self, AnsibleInventory};
 use crate::provider::local::launch;
 use crate::provider::local::observe::NodeClients;
 use crate::provider::nodes::credentials::{NodeMetrics, fetch_metrics};
+use crate::provider::nodes::metrics;
+use crate::runner::releases;
 use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::state::backup_note::BackupNote;
 use crate::state::certificate_plan::CertificatePlan;
+
+/// The longest that a silent node or agent may delay a change, which may be the revocation of a leaked token.
+const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 type ResolveNetwork = fn(&Session, &ClusterRequest) -> Result<aws_target::AwsTarget, CommandError>;
 
@@ -227,13 +234,13 @@ impl SyncedCluster<'_> {
     /// Prepares the delivery of a change to the nodes. Call this before modifying the cluster's directory.
     ///
     /// # Errors
-    /// The change could not be delivered. Nothing was changed.
+    /// The change could not be delivered, or a node is too old for it. Nothing was changed.
     pub(crate) async fn begin_change<'a>(
         &'a self,
         session: &'a Session,
         what: &AffectedCredentials,
     ) -> Result<CredentialChange<'a>, CommandError> {
-        Ok(match self.handle {
+        let change = match self.handle {
             ClusterHandle::Local(dir, topology) => CredentialChange::Local(dir, topology),
             ClusterHandle::Hosts(target) => {
                 hosts::check_directory_is_current(session, target).await?;
@@ -243,7 +250,18 @@ impl SyncedCluster<'_> {
                 let command = self.aws.expect("invariant: `with_sync` opens a transaction in AWS");
                 CredentialChange::Aws(Box::new(CredentialDelivery::begin(command, what).await?))
             }
-        })
+        };
+
+        // A change must also work while no node can be asked, for example because the certificates have expired.
+        let fetched =
+            clock::until(clock::monotonic_now() + RELEASE_CHECK_TIMEOUT, Box::pin(change.fetch_metrics())).await;
+        let responses = fetched.and_then(Result::ok).unwrap_or_default();
+        releases::refuse_old_nodes(
+            responses
+                .iter()
+                .filter_map(|(node, response)| Some((node.as_str(), metrics::parse_release(response.as_ref().ok()?)?))),
+        )?;
+        Ok(change)
     }
 }
 

@@ -67,7 +67,7 @@ pub(crate) async fn survey(client: &Client) -> Result<HealthSurvey, Error> {
 
 /// Adds the views of the members that are not among `endpoints`, by relaying requests through the best view's node.
 async fn add_relayed_views(views: &mut Vec<EndpointView>, endpoints: &[String]) {
-    let Some(best) = views.first().filter(|best| relay::is_supported(&best.cluster.nodes)) else { return };
+    let Some(best) = views.first() else { return };
     let relay_client = best.client.clone();
     let mut unlisted_members = best.cluster.nodes.clone();
     unlisted_members.retain(|node| node.connected && !endpoints.contains(&format!("https://{}", node.api)));

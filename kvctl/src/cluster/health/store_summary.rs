@@ -1,7 +1,6 @@
 //! The keys, free disk space and engine of a node, as `cluster status` and `node list` show them.
 //!
-//! Only the node itself reports them. They are unknown if no node reaches it, and the last two also if it runs a
-//! release before 0.3.0.
+//! Only the node itself reports them. They are unknown if no node reaches it.
 
 use kvnode_api::types::NodeReport;
 use serde::Serialize;

@@ -116,7 +116,6 @@ async fn build_frame(
 
 async fn fetch_ring_overview(client: &Client) -> Option<(String, Vec<EpochDocument>)> {
     let picture = render::ring_summary(&client.ring().await.ok()?, &client.partitions().await.ok()?);
-    // Release 0.1.0 keeps no history.
-    let epochs = client.ring_history().await.unwrap_or_default();
+    let epochs = client.ring_history().await.ok()?;
     Some((picture, epochs.into_iter().rev().take(SHOWN_EPOCHS).collect()))
 }

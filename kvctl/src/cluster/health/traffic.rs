@@ -1,7 +1,7 @@
 //! Request rates and latency of a cluster, from two samples of its nodes' counters.
 //!
 //! A node that restarted between the samples counts from zero. One that is missing from a sample has no rate. A batch
-//! counts as its operations, except on nodes before release 0.3.0, which do not report them.
+//! counts as its operations.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

@@ -149,7 +149,16 @@ fn add_node_condition(health: &mut HealthDocument, name: &str, summary: String, 
     let node = Some(name.to_owned());
     let since = health.at.clone();
     let kind = ConditionKind::Other;
-    health.conditions.push(Condition { kind, severity, node, summary, cause: cause.to_owned(), since, advice });
+    health.conditions.push(Condition {
+        kind,
+        topic: None,
+        severity,
+        node,
+        summary,
+        cause: cause.to_owned(),
+        since,
+        advice,
+    });
 }
 
 fn is_gone(observed: &ObservedProcess) -> bool {

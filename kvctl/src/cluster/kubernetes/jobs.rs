@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::api::KubernetesApi;
 use super::observe::{self, NodeConnector, ObservedPod, ObservedRelease};
-use super::release::{CLUSTER_LABEL, Release};
+use super::release::Release;
 use super::steps::{self, Step};
 use super::token_file::TokenFileWriter;
 use super::{credentials, preflight, record};
@@ -20,6 +20,7 @@ use crate::cluster::ring::receivers;
 use crate::cluster::ring::resize::RING_CHANGE_TIMEOUT;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::runner::releases;
 use crate::session::Session;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,15 +54,7 @@ pub(crate) async fn prepare(session: &Session, release: &Release) -> Result<(), 
     }
 
     let mut executor = StepExecutor::new(&api);
-    repeat(session, release, async || {
-        let outcome = shrink(&mut executor).await?;
-        if let (Outcome::Done, Some(dependency)) = (&outcome, &release.dependency) {
-            // The Services and policies are about to select this label, which the pods of chart 0.4.0 lack.
-            api.patch_node_pods(json!({"labels": {CLUSTER_LABEL: dependency.name}})).await?;
-        }
-        Ok(outcome)
-    })
-    .await
+    repeat(session, release, async || shrink(&mut executor).await).await
 }
 
 /// Takes one step towards removing the nodes that the revision omits from the ring.
@@ -82,6 +75,11 @@ async fn shrink(executor: &mut StepExecutor<'_>) -> Result<Outcome, CommandError
 
     let nodes = NodeConnector::load(api).await?;
     let observed = observe::observe(api, &nodes).await?;
+    // This Job runs before the revision changes any object, so it is the place to refuse nodes that are too old.
+    if let Some((pod, _)) = observed.newest_ring() {
+        let members = nodes.client(pod, observe::QUERY_TIMEOUT)?.nodes().await.unwrap_or_default();
+        releases::refuse_old_members(&members)?;
+    }
     executor.execute(steps::next_shrink_step(release, &observed)?, &nodes, &observed).await
 }
 
@@ -94,10 +92,7 @@ pub(crate) async fn roll_out(session: &Session, release: &Release) -> Result<(),
         // This read fails, and is retried, until the prepare Job has created the token file. Under `kubectl apply`,
         // both Jobs run at the same time.
         api.secret(&release.token_file_secret).await?;
-        // The Jobs of a chart without a reconciler (0.4.0) lack the permissions to update the file.
-        if release.has_reconciler {
-            token_file.refresh(&api).await?;
-        }
+        token_file.refresh(&api).await?;
         // An evicted pod would not start again without the keyring.
         credentials::require_keyring(&api).await?;
 

@@ -19,7 +19,7 @@ use super::release::{CLUSTER_LABEL, Release};
 use crate::error::CommandError;
 use crate::provider::nodes::credentials::loaded_fingerprint;
 
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct ObservedRelease {
     pub(super) record: ReleaseRecord,

@@ -47,9 +47,6 @@ pub(crate) struct Release {
     /// The objects that the prepare Job validates, by resource. One StatefulSet stands for all.
     #[serde(default)]
     pub(super) objects: BTreeMap<String, Vec<serde_json::Value>>,
-    /// False under the chart of 0.4.0, whose Jobs also lack the permissions to update the token file in place.
-    #[serde(skip)]
-    pub(crate) has_reconciler: bool,
 }
 
 /// A store that is part of another chart's release, which may have further stores.

@@ -67,8 +67,7 @@ pub(super) fn check_first_installation(release: &Release, pods: &[ObservedPod]) 
         "{} is serving, but is in neither these values nor the ConfigMap {}",
         pod.name, release.record
     ))
-    .hint("restore the previous fullnameOverride, zones and nodesPerZone")
-    .hint("to add a second store to a release of chart 0.4.0, first upgrade without it"))
+    .hint("restore the previous fullnameOverride, zones and nodesPerZone"))
 }
 
 /// Whether the previous revision's rollout Job may be adding nodes that this revision omits.

@@ -86,9 +86,8 @@ impl TokenFileWriter {
             return Ok(());
         }
 
-        // A chart without a reconciler (0.4.0) does not permit its Jobs to update the stored entries. The file is then
-        // built from scratch, as it is when it is missing or malformed.
-        let file = if release.has_reconciler { api.find_secret(&release.token_file_secret).await? } else { None };
+        // A file that is missing or malformed is built from scratch.
+        let file = api.find_secret(&release.token_file_secret).await?;
         let stored = file.and_then(|file| Tokens::parse(file.text("tokens").ok()?).ok()).unwrap_or_default();
         let entries = next_entries(&release.tokens, secrets, stored.entries(), now)?;
         let content = json!({"stringData": {"tokens": tokens::text(&entries)}});

@@ -36,12 +36,16 @@ impl UpDeadline {
     }
 
     /// Returns a wait that fails at the deadline, or when one of the `started` daemons exits.
-    pub(crate) fn wait<'a>(&self, started: &'a mut [StartedNode], task: &'a ProgressTask) -> BootstrapWait<'a> {
+    pub(crate) fn wait<'a>(
+        &self,
+        started: &'a mut [StartedNode],
+        task: &'a ProgressTask,
+    ) -> BootstrapWait<'a, ProgressTask> {
         BootstrapWait { started, deadline: self.at.get(), limit: self.limit, task }
     }
 
     /// Like [`Self::wait`], for nodes on other machines, whose processes kvctl cannot watch.
-    pub(crate) fn wait_remote<'a>(&self, task: &'a ProgressTask) -> BootstrapWait<'a> {
+    pub(crate) fn wait_remote<'a>(&self, task: &'a ProgressTask) -> BootstrapWait<'a, ProgressTask> {
         self.wait(&mut [], task)
     }
 }

@@ -35,6 +35,7 @@ use crate::provider::local::process::{self, ProcessRecord, ProcessStatus};
 use crate::provider::local::{artifacts, ports};
 use crate::provider::nodes::credentials::{ExpectedCredentials, fetch_metrics};
 use crate::rolling::reason::format_nodes;
+use crate::runner::releases;
 use crate::runner::rolling::journal_file;
 use crate::session::Session;
 use crate::state::{ClusterLock, LocalClusterState, check_private, secrets};
@@ -80,6 +81,10 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
 
     let has_work = !process_plan.is_empty() || !resize_plan.is_empty();
     if has_work {
+        if target.saved.as_ref().is_some_and(|saved| saved.formed) {
+            // A node that starts now may get today's kvnode, which must not join much older ones.
+            releases::refuse_old_members(&NodeClients::new(&target.dir, &target.topology)?.members().await)?;
+        }
         let binary = find_binary(session, &target, request, up)?;
         refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, request, up)?;
 

@@ -259,8 +259,6 @@ pub(crate) fn refusal_error(error: kvclient::Error) -> CommandError {
         "ring-moved-on" => refusal(format!("another operator changed the ring: {}", problem.detail))
             .hint("check the result before you retry: kvctl ring show"),
         "ring-conflict" => refusal(problem.detail.clone()).hint("see the ring: kvctl ring show"),
-        _ if problem.status == 404 => refusal("these nodes run a release whose ring cannot be changed".to_owned())
-            .hint("upgrade them first: kvctl rolling-restart"),
         _ => error.into(),
     }
 }

@@ -50,10 +50,6 @@ pub(crate) async fn run(
         let reason = format!("compaction needs all nodes, but {} down", names_with_verb(&down));
         return Err(CommandError::new(Exit::Findings, reason).hint("when all nodes are up, run: kvctl compact"));
     }
-    if should_reclaim {
-        // The result is unused: the call refuses a node that cannot reclaim, before any work starts.
-        reclaim::running_reclaims(&clients).await?;
-    }
 
     let statuses_before = try_join_all(clients.iter().map(|(_, client)| fetch_tombstone_status(client))).await?;
     let Some((_, first_client)) = clients.first() else {
@@ -135,10 +131,8 @@ fn is_full(node: &ThisNode) -> bool {
 
 async fn fetch_tombstone_status(client: &Client) -> Result<DeletesDocument, CommandError> {
     let deletes = client.cluster().await?.this_node.deletes;
-    deletes.ok_or_else(|| {
-        CommandError::new(Exit::Refused, "a node runs an older release without tombstone garbage collection")
-            .hint("upgrade all nodes first: kvctl rolling-restart --help")
-    })
+    deletes
+        .ok_or_else(|| CommandError::failed("a node does not report its tombstones").hint("see: kvctl cluster status"))
 }
 
 /// Waits until every node has dropped its tombstones up to the time `up_to_micros`. Returns each node's last status.

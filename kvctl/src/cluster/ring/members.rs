@@ -13,6 +13,7 @@ use kvnode_api::types::{NodeDocument, NodeReport, NodeState};
 use crate::cluster::health::relay;
 use crate::context::{ClusterContext, REMOTE};
 use crate::error::CommandError;
+use crate::runner::releases;
 use crate::session::Session;
 
 /// Timeout for a node's report. It is short because nodes behind a load balancer may be unreachable.
@@ -43,6 +44,13 @@ pub(crate) async fn ring_client(session: &Session, timeout: Duration, what: &str
     Ok(client.preferring(index_with_newest_ring(&endpoint_clients).await))
 }
 
+/// Like [`ring_client`], for a command that changes the ring. It refuses nodes that are too old for that.
+pub(crate) async fn changing_client(session: &Session, timeout: Duration, what: &str) -> Result<Client, CommandError> {
+    let client = ring_client(session, timeout, what).await?;
+    releases::refuse_old_members(&client.nodes().await?)?;
+    Ok(client)
+}
+
 /// Returns the index of the client that reports the highest epoch, or 0 if none responds.
 async fn index_with_newest_ring(endpoint_clients: &[Client]) -> usize {
     let rings = join_all(endpoint_clients.iter().map(Client::ring)).await;
@@ -58,7 +66,9 @@ pub(super) async fn ring_members(
     timeout: Duration,
 ) -> Result<RingMembers, CommandError> {
     let members = ring_client(session, timeout, what).await?.nodes().await?;
-    let relay_client = relaying_client(session, &members, timeout)?;
+    releases::refuse_old_members(&members)?;
+
+    let relay_client = relaying_client(session, timeout)?;
     let (running, down): (Vec<_>, Vec<_>) = members
         .into_iter()
         .filter(|node| node.in_ring)
@@ -72,14 +82,10 @@ pub(super) async fn ring_members(
 }
 
 /// Returns a client that relays requests to the members of a remote cluster. `None` means that each member must be
-/// contacted directly, because this machine manages the cluster or its nodes cannot relay.
-fn relaying_client(
-    session: &Session,
-    members: &[NodeDocument],
-    timeout: Duration,
-) -> Result<Option<Client>, CommandError> {
+/// contacted directly, because this machine manages the cluster.
+fn relaying_client(session: &Session, timeout: Duration) -> Result<Option<Client>, CommandError> {
     let (_, context) = session.context()?;
-    if context.provider != REMOTE || !relay::is_supported(members) {
+    if context.provider != REMOTE {
         return Ok(None);
     }
     session.client_of(&context, timeout).map(Some)
@@ -121,7 +127,7 @@ pub(crate) async fn stop_draining(session: &Session, client: &Client, name: &str
         return Ok(());
     };
 
-    let candidates = match relaying_client(session, &members, REPORT_TIMEOUT)? {
+    let candidates = match relaying_client(session, REPORT_TIMEOUT)? {
         Some(relay_client) => vec![relay_client.relayed_to(name)],
         None => client_for_address(session, &member.api, REPORT_TIMEOUT)?.each_endpoint(),
     };

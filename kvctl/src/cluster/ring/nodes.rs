@@ -55,7 +55,7 @@ pub(crate) async fn request_ring_change(
     accept_risk: bool,
     options: &RebalanceOptions,
 ) -> Result<(RingChangeResponse, RebalanceStage, String), CommandError> {
-    let client = members::ring_client(session, CHANGE_TIMEOUT, "a ring change").await?;
+    let client = members::changing_client(session, CHANGE_TIMEOUT, "a ring change").await?;
     // Besides giving the node its data back, `undrain` makes it accept clients again.
     if matches!(change, NodeOperation::Undrain) && !options.dry_run {
         members::stop_draining(session, &client, node).await?;

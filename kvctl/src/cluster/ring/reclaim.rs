@@ -4,7 +4,6 @@
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::try_join_all;
 use kvclient::Client;
 use kvnode_api::types::{ReclaimDocument, ReclaimState};
 use kvnode_runtime::clock;
@@ -28,22 +27,6 @@ pub(crate) struct ReclaimedSpace {
     pub(crate) bytes: u64,
 }
 
-/// Checks that every node can reclaim space. Returns which of them are doing so now.
-pub(super) async fn running_reclaims(clients: &[(String, Client)]) -> Result<Vec<bool>, CommandError> {
-    try_join_all(clients.iter().map(|(name, client)| is_running(name, client))).await
-}
-
-/// Whether the node is rewriting its store. Refuses a node whose release lacks this API, which it shows by a 404.
-async fn is_running(name: &str, client: &Client) -> Result<bool, CommandError> {
-    match client.reclaim_progress().await {
-        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => {
-            let reason = format!("{name} runs an older release that cannot reclaim disk space");
-            Err(CommandError::new(Exit::Refused, reason).hint("upgrade all nodes first: kvctl rolling-restart --help"))
-        }
-        progress => Ok(progress?.state == ReclaimState::Running),
-    }
-}
-
 /// Waits for running rewrites, then rewrites the store of one node.
 ///
 /// `Ok(Err(reason))` means that this node's rewrite failed, so the caller can still try other nodes. `Err` means that
@@ -55,9 +38,8 @@ pub(super) async fn run(
     deadline: Option<Instant>,
 ) -> Result<Result<ReclaimedSpace, String>, CommandError> {
     let task = session.ui.progress().task("reclaim disk space");
-    let running = running_reclaims(clients).await?;
-    for ((member, member_client), is_running) in clients.iter().zip(running) {
-        if is_running {
+    for (member, member_client) in clients {
+        if member_client.reclaim_progress().await?.state == ReclaimState::Running {
             await_reclaim(member, member_client, deadline, &task).await?;
         }
     }

@@ -136,10 +136,9 @@ async fn await_repair(
     }
 }
 
-/// Compares two reports of a node. Neither field detects a restart alone: old releases report no start time, and in a
-/// container the process id is always 1.
+/// Compares two reports of a node. The process id would not do, because in a container it is always 1.
 fn has_restarted(before: &ThisNode, now: &ThisNode) -> bool {
-    now.started != before.started || now.pid != before.pid
+    now.started != before.started
 }
 
 /// Whether neither kvctl nor a relaying node got a response from the node.

@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use infra::topology::{NodeName, Topology, TopologyNode, ZoneName};
 use kvclient::Client;
-use kvnode_api::types::{HealthDocument, PartitionsDocument, RingChangeRequest, RingChangeResponse, RingDocument};
+use kvnode_api::types::{
+    HealthDocument, NodeDocument, PartitionsDocument, RingChangeRequest, RingChangeResponse, RingDocument,
+};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
@@ -21,6 +23,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::local::observe::NodeClients;
 use crate::provider::nodes::forecast::{ForecastOptions, predict_ring_change};
+use crate::runner::releases;
 use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::ui::progress::{ProgressDisplay, ProgressTask};
@@ -132,6 +135,9 @@ pub(crate) struct ResizePlan {
     /// `None` if nothing moves, or no node reports its store size.
     #[serde(flatten)]
     estimate: Option<TransferEstimate>,
+    /// The members with their releases, if the ring must change.
+    #[serde(skip)]
+    members: Vec<NodeDocument>,
 }
 
 /// How much moves, and how long that takes at [`ASSUMED_TRANSFER_RATE`].
@@ -175,6 +181,9 @@ impl ResizePlan {
             plan.estimate = TransferEstimate::from_store_sizes(change, &sizes.collect::<Vec<_>>());
             plan.obstacles = predicted_obstacles(change, &health, &desired_ring.desired);
         }
+        if !plan.is_empty() {
+            plan.members = clients.members().await;
+        }
         Some(plan)
     }
 
@@ -209,6 +218,7 @@ impl ResizePlan {
             impossible,
             obstacles: Vec::new(),
             estimate: None,
+            members: Vec::new(),
         }
     }
 
@@ -225,8 +235,9 @@ impl ResizePlan {
         }
     }
 
-    /// Refuses an invalid ring and, unless the operator accepts the risk, moves to unfit nodes.
+    /// Refuses an invalid ring, nodes that are too old and, unless the operator accepts the risk, moves to unfit nodes.
     pub(crate) fn check_allowed(&self, session: &Session) -> Result<(), CommandError> {
+        releases::refuse_old_members(&self.members)?;
         if let Some(reason) = &self.impossible {
             return Err(CommandError::new(Exit::Refused, reason.clone()).hint("nothing was changed"));
         }

@@ -52,7 +52,3 @@ pub(super) async fn run(session: &Session, target: &Target, adopt: &AdoptArgs) -
     };
     dispatch::adopt(session, target, &options).await
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::AdoptArgs as Adopt;

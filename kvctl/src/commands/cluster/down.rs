@@ -57,7 +57,3 @@ pub(super) async fn run(session: &Session, target: &Target, down: &DownArgs) -> 
     };
     dispatch::down(session, target, &options).await
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::DownArgs as Down;

@@ -84,7 +84,3 @@ fn warn_of_unused_settings(session: &Session, init: &InitArgs, name: &str) {
         ));
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::InitArgs as Init;

@@ -50,7 +50,3 @@ pub(super) async fn run(session: &Session, list: &ClusterListArgs) -> Result<Exi
     }
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ClusterListArgs as List;

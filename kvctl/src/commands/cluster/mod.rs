@@ -9,16 +9,13 @@ pub mod init;
 pub mod list;
 pub mod plan;
 pub mod share;
-#[doc(hidden)]
 pub mod spec;
 pub mod status;
 pub mod top;
-#[doc(hidden)]
 pub mod unprotect;
 pub mod up;
 
 use crate::cluster::dispatch::Target;
-pub use crate::compat::commands::run_cluster as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -65,11 +62,7 @@ pub enum Command {
 }
 
 /// Runs `kvctl cluster`. Every subcommand but `init` and `list` has a target, which `Target::declared` unwraps.
-pub(crate) async fn run_on(
-    session: &Session,
-    target: Option<&Target>,
-    command: &Command,
-) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: Option<&Target>, command: &Command) -> Result<Exit, CommandError> {
     match command {
         Command::Init(init) => init::run(session, init).await,
         Command::Plan(plan) => plan::run(session, Target::declared(target), plan).await,

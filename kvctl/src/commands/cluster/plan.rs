@@ -38,7 +38,3 @@ pub(super) async fn run(session: &Session, target: &Target, plan: &ClusterPlanAr
     };
     dispatch::plan(session, target, &options).await
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ClusterPlanArgs as Plan;

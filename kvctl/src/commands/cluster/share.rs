@@ -33,7 +33,3 @@ pub(super) async fn run(session: &Session, target: &Target, share: &ShareArgs) -
     let options = ShareOptions { fetch: share.fetch, stop: share.stop, kms_key: share.kms_key.clone() };
     dispatch::share(session, target, &options).await
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ShareArgs as Share;

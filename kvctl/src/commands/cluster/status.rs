@@ -26,7 +26,3 @@ pub struct StatusArgs {
 pub(super) async fn run(session: &Session, target: &Target) -> Result<Exit, CommandError> {
     dispatch::status(session, target).await
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::StatusArgs as Status;

@@ -177,7 +177,3 @@ fn format_seconds(seconds: f64) -> String {
         format!("{} s", format_number(seconds))
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::TopArgs as Top;

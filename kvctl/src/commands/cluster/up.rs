@@ -130,7 +130,3 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
         None => dispatch::up(session, target, &options).await,
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::UpArgs as Up;

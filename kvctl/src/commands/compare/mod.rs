@@ -10,7 +10,6 @@ use infra::comparison::ComparisonOutcome;
 
 use crate::cluster::dispatch::Target;
 use crate::cluster::{aws_target, compare};
-pub use crate::compat::commands::run_compare as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -49,7 +48,7 @@ pub struct CompareEnginesArgs {
 ///
 /// # Errors
 /// The command line or a file is wrong (exit 2), or Terraform cannot plan.
-pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let Command::Engines(engines) = command;
     let result = observe_and_report(session, target, engines).await;
     if let Err(error) = &result {
@@ -77,7 +76,3 @@ async fn observe_and_report(
     output::print_comparison(session, target.network.cluster(), &comparison, exit)?;
     Ok(exit)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::CompareEnginesArgs as Engines;

@@ -45,7 +45,3 @@ pub(super) async fn run(session: &Session, args: &CountArgs) -> Result<Exit, Com
     }
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::CountArgs as Count;

@@ -102,7 +102,3 @@ async fn delete_prefix(session: &Session, prefix: &[u8], delete: &DeleteArgs) ->
         None => undo::check_conflicts(&tally),
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::DeleteArgs as Delete;

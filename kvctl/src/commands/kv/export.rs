@@ -47,7 +47,3 @@ pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, 
     }
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ExportArgs as Export;

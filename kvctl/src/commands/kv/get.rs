@@ -80,7 +80,3 @@ pub(super) async fn run(session: &Session, get: &GetArgs) -> Result<Exit, Comman
     }
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::GetArgs as Get;

@@ -111,7 +111,3 @@ pub(super) async fn run(session: &Session, import: &ImportArgs) -> Result<Exit, 
     }
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ImportArgs as Import, ImportFormatArg as Format, ValueEncodingArg as Values};

@@ -40,7 +40,3 @@ pub(super) async fn run(session: &Session, args: &IncrementArgs) -> Result<Exit,
     }
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::IncrementArgs as Increment;

@@ -91,10 +91,6 @@ pub fn encode(bytes: &[u8], encoding: KeyEncoding) -> Option<String> {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::KeyEncoding as Encoding;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

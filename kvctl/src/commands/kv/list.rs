@@ -96,9 +96,7 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
         let delimiter = decode(delimiter.as_bytes(), encoding)?;
         keys::list::run_delimited(&client, query, &delimiter, |entry| printer.print(entry)).await?;
     } else {
-        // An old node may be unable to list sizes and TTLs, which is an error only if `--long` asked for them.
-        let requires_details = list.long;
-        keys::list::run(&client, query, requires_details, |item| printer.print(DelimitedEntry::Key(item))).await?;
+        keys::list::run(&client, query, |item| printer.print(DelimitedEntry::Key(item))).await?;
     }
 
     printer.finish()?;
@@ -138,7 +136,7 @@ impl KeyPrinter<'_> {
     }
 
     fn print_row(&mut self, entry: &DelimitedEntry) -> Result<(), CommandError> {
-        if self.is_first_row && has_sizes(entry, self.is_long) {
+        if self.is_first_row && self.is_long {
             self.session.ui.line(row("size", "expires", "key"))?;
         }
         self.is_first_row = false;
@@ -218,23 +216,11 @@ fn print_key(
     Ok(reencoded.is_some())
 }
 
-/// Whether the listing has columns. A node of release 0.1.0 sends no sizes even if they were asked for.
-fn has_sizes(first: &DelimitedEntry, is_long: bool) -> bool {
-    match first {
-        DelimitedEntry::Key(item) => item.size.is_some(),
-        DelimitedEntry::Prefix(_) => is_long,
-    }
-}
-
 /// Formats a value's remaining TTL.
 fn format_remaining_ttl(item: &ListItem, now_micros: u64) -> String {
     let end = item.expires_at.as_deref().and_then(times::parse_moment);
     end.map_or_else(|| "never".to_owned(), |end| format_age(end.saturating_sub(now_micros) / 1_000_000))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::KeyListArgs as List;
 
 #[cfg(test)]
 mod tests {

@@ -136,10 +136,6 @@ pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandEr
 
 /// Parses a TTL, which must not be zero.
 fn parse_ttl(text: &str) -> Result<Duration, String> {
-    let ttl = times::parse_while(text).filter(|ttl| !ttl.is_zero());
+    let ttl = times::parse_duration(text).filter(|ttl| !ttl.is_zero());
     ttl.ok_or_else(|| format!("{text:?} is not a duration such as 60s, 1h30m or 2d"))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ConsistencyArg as Level, RequestArgs as Carried};

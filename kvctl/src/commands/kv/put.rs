@@ -173,7 +173,3 @@ fn read_bounded(source: impl Read, name: &str) -> Result<Bytes, CommandError> {
     }
     Ok(bytes.into())
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::PutArgs as Put;

@@ -54,7 +54,3 @@ pub(super) async fn run(session: &Session, renew: &KeyRenewArgs) -> Result<Exit,
     }
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::KeyRenewArgs as Renew;

@@ -124,10 +124,6 @@ fn preview_value(value: &[u8]) -> String {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::WatchArgs as Watch;
-
 #[cfg(test)]
 mod tests {
     use super::*;

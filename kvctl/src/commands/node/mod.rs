@@ -10,7 +10,6 @@ mod maintenance;
 mod shell;
 
 use crate::cluster::dispatch::Target;
-pub use crate::compat::commands::run_node as run;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -51,7 +50,7 @@ pub enum Command {
 ///
 /// # Errors
 /// No node responds, or the change is refused.
-pub(crate) async fn run_on(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     match command {
         Command::List => list::run(session).await,
         Command::Drain(args) => change::drain(session, args).await,

@@ -14,7 +14,7 @@ use crate::session::Session;
 pub struct RingAbortArgs {}
 
 pub(super) async fn run(session: &Session, _abort: &RingAbortArgs) -> Result<Exit, CommandError> {
-    let abort = async { change::abort(&members::ring_client(session, TIMEOUT, "the ring").await?).await };
+    let abort = async { change::abort(&members::changing_client(session, TIMEOUT, "the ring").await?).await };
     let (ring, revert_command) = with_ring_lock_if_free(session, abort).await?;
     // An aborted change stays in the ring, marked as `held`.
     let has_aborted_rebalance = ring.change.as_ref().is_some_and(|change| change.held);

@@ -3,7 +3,6 @@
 //! Nodes keep the last hundred. A node that was down lacks the epochs that it missed.
 
 use super::TIMEOUT;
-use crate::cluster::ring::change::refusal_error;
 use crate::cluster::ring::members;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -17,7 +16,7 @@ pub struct RingHistoryArgs {}
 
 pub(super) async fn run(session: &Session, _history: &RingHistoryArgs) -> Result<Exit, CommandError> {
     let client = members::ring_client(session, TIMEOUT, "the history of the ring").await?;
-    let epochs = client.ring_history().await.map_err(refusal_error)?;
+    let epochs = client.ring_history().await?;
     match session.settings.output {
         OutputMode::Json => session.ui.json(&epochs)?,
         OutputMode::Jsonl => epochs.iter().try_for_each(|epoch| session.ui.json_line(epoch))?,

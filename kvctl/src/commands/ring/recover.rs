@@ -27,7 +27,7 @@ pub struct ForceRecoverArgs {
 
 /// Previews the loss, and forces the recovery once the user has confirmed it by typing the context's name.
 pub(super) async fn run(session: &Session, args: &ForceRecoverArgs) -> Result<Exit, CommandError> {
-    let client = members::ring_client(session, TIMEOUT, "the ring").await?;
+    let client = members::changing_client(session, TIMEOUT, "the ring").await?;
     let mut recovery = recover::preview(&client).await?;
     if !session.is_machine_readable() {
         session.ui.line(format_loss(&recovery))?;

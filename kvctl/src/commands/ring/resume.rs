@@ -34,7 +34,7 @@ pub(super) async fn run(session: &Session, resume: &RingResumeArgs) -> Result<Ex
     let request = RingChangeRequest { accept_risk: resume.accept_risk, ..RingChangeRequest::default() };
     let options = RebalanceOptions { dry_run: false, no_wait: false, timeout: resume.timeout };
     let finish_rebalance = async {
-        let client = members::ring_client(session, TIMEOUT, "the ring").await?;
+        let client = members::changing_client(session, TIMEOUT, "the ring").await?;
         rebalance::run(session, &client, request, &options).await
     };
     let (change, _stage) = with_ring_lock(session, finish_rebalance).await?;

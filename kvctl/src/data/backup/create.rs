@@ -153,9 +153,7 @@ async fn record_backup_time(
 
     match bulk::client(session)?.record_backup(&BackupRequest { age_millis, max_age_seconds }).await {
         Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => {
-            session
-                .ui
-                .note("note: the backup's time was not recorded: a node is older than 0.3.0, or a proxy hides it");
+            session.ui.note("note: the backup's time was not recorded: a proxy does not forward the request");
             Ok(())
         }
         // The cluster has recorded a lower age limit than the requested one.

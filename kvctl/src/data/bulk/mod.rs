@@ -21,7 +21,7 @@ pub(crate) use load::{
     EntrySource, LoadOptions, YIELD_EVERY, has_expired, load_entries, report_write_counts, salvage_hint,
 };
 pub(crate) use lookup::RecordLookup;
-pub(crate) use pages::{PageCursor, is_form_unsupported};
+pub(crate) use pages::PageCursor;
 pub(crate) use sender::{BatchSender, WriteCounts};
 pub(crate) use source::{open_seekable, temp_file};
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kvclient::{Client, Error, ListQuery};
+use kvclient::{Client, ListQuery};
 use kvnode_api::types::ListItem;
 
 use super::{REQUEST_TIMEOUT, RETRY_TIMEOUT, RetryState, is_retryable};
@@ -50,11 +50,6 @@ impl PageCursor {
                 Ok(page) => break page,
                 // `back_off` sleeps before the next attempt, or returns false if the time for retries is up.
                 Err(error) if is_retryable(&error) && attempts.back_off().await => {}
-                Err(error) if is_form_unsupported(&error) => {
-                    let hint =
-                        "this needs release 0.2.0 or later on every node; to see their versions: kvctl cluster status";
-                    return Err(CommandError::from(error).hint(hint));
-                }
                 Err(error) => return Err(error.into()),
             }
         };
@@ -66,9 +61,4 @@ impl PageCursor {
         self.query.cursor = page.next;
         Ok(Some(page.items))
     }
-}
-
-/// Whether a node rejected a listing because its release has no `form` parameter.
-pub(crate) fn is_form_unsupported(error: &Error) -> bool {
-    error.problem().is_some_and(|problem| problem.status == 400 && problem.detail.contains("no parameter \"form\""))
 }

@@ -184,8 +184,6 @@ async fn accepts_size(client: &Client, key: &str, size: usize) -> Result<bool, C
     loop {
         match attempts.client.batch(&request, options).await {
             Ok(response) => return Ok(response.results.iter().all(|result| result.status != 413)),
-            // An older node may not know these fields. The real writes then show what it accepts.
-            Err(error) if error.problem().is_some_and(|problem| problem.status == 400) => return Ok(true),
             Err(error) => {
                 let may_retry = is_retryable(&error) && attempts.back_off().await;
                 if !may_retry {

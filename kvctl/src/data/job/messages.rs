@@ -55,11 +55,8 @@ impl LeaseDeadlines {
     }
 }
 
-/// The time since boot. Unlike an `Instant`, it means the same in both processes, and includes suspensions.
 fn uptime() -> io::Result<Duration> {
-    let text = std::fs::read_to_string("/proc/uptime")?;
-    let seconds = text.split(' ').next().and_then(|seconds| seconds.parse().ok());
-    seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).ok_or(io::ErrorKind::InvalidData.into())
+    crate::proc_files::uptime().map_err(io::Error::other)
 }
 
 #[derive(Serialize, Deserialize)]

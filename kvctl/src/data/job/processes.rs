@@ -12,6 +12,8 @@ use std::{fs, io};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpid};
 
+use crate::proc_files;
+
 /// How long processes may take to exit after SIGKILL before they are reported as still running.
 pub(super) const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often deadlines and exiting processes are checked.
@@ -58,28 +60,15 @@ pub(super) enum StandardInput {
 
 impl ProcessInfo {
     pub(super) fn read(pid: i32) -> Option<Self> {
-        Self::parse(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
-    }
-
-    /// Parses `/proc/PID/stat`, which has the form `PID (NAME) FIELDS`. The name may contain spaces and parentheses.
-    fn parse(stat: &str) -> Option<Self> {
-        const STATE: usize = 0;
-        const PARENT: usize = 1;
-        const GROUP: usize = 2;
-        const SESSION: usize = 3;
-        const START_TIME: usize = 19;
-
-        let (pid, rest) = stat.split_once(" (")?;
-        let (name, fields) = rest.rsplit_once(") ")?;
-        let field = |index| fields.split(' ').nth(index);
+        let stat = proc_files::stat(pid)?;
         Some(Self {
-            pid: pid.parse().ok()?,
-            name: name.to_owned(),
-            is_zombie: field(STATE)? == "Z",
-            parent: field(PARENT)?.parse().ok()?,
-            group: field(GROUP)?.parse().ok()?,
-            session: field(SESSION)?.parse().ok()?,
-            started_at: field(START_TIME)?.parse().ok()?,
+            pid,
+            is_zombie: proc_files::is_zombie(&stat),
+            parent: stat.ppid,
+            group: stat.pgrp,
+            session: stat.session,
+            started_at: stat.starttime,
+            name: stat.comm,
         })
     }
 
@@ -136,11 +125,9 @@ pub(super) fn subtrees(select_root: impl Fn(&ProcessInfo) -> bool) -> Vec<Proces
         return Vec::new();
     }
 
-    let entries = fs::read_dir("/proc").into_iter().flatten();
-    let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<i32>().ok());
     let mut children: HashMap<i32, Vec<ProcessInfo>> = HashMap::new();
     let mut found = Vec::new();
-    for process in pids.filter_map(ProcessInfo::read) {
+    for process in proc_files::pids().filter_map(|pid| ProcessInfo::read(pid.cast_signed())) {
         if select_root(&process) {
             found.push(process);
         } else {
@@ -184,19 +171,5 @@ pub(super) fn describe(processes: &[ProcessInfo]) -> String {
     match processes.len().saturating_sub(MAX_NAMED) {
         0 => named,
         more => format!("{named} and {more} more"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parses_a_name_that_looks_like_further_fields() {
-        let parsed = ProcessInfo::parse("7 (a) Z 1 (b) S 4 5 6 0 -1 4194304 90 0 0 0 0 0 0 0 20 0 1 0 1234 5600 200");
-        let name = "a) Z 1 (b".to_owned();
-        let expected =
-            ProcessInfo { pid: 7, name, is_zombie: false, parent: 4, group: 5, session: 6, started_at: 1234 };
-        assert_eq!(parsed, Some(expected));
     }
 }

@@ -13,13 +13,13 @@ use futures_util::future::select_all;
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use tokio::signal::unix::{self, SignalKind};
 
+use crate::proc_files;
+
 pub(super) const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGUSR1, Signal::SIGUSR2];
 
 /// A shell reports the death by a signal as this number plus the signal's.
 pub(crate) const SIGNAL_EXIT_BASE: u8 = 128;
-/// The field of `/proc/PID/status` with the mask of the signals that are pending for the whole process.
-const PENDING_SIGNALS_FIELD: &str = "ShdPnd:";
 
 static DEFERRED_SIGNAL: OnceLock<Signal> = OnceLock::new();
 
@@ -57,7 +57,7 @@ impl SignalListeners {
 
     /// Signals that kvctl was started to ignore, as under nohup, stay ignored for it and for the command.
     pub(crate) fn install_for(signals: &[Signal]) -> io::Result<Self> {
-        let ignored = read_mask("self", "SigIgn:").unwrap_or(mask_of(Signal::SIGHUP));
+        let ignored = proc_files::stat("self").map_or(mask_of(Signal::SIGHUP), |stat| stat.sigignore);
         let handled = signals.iter().copied().filter(|signal| ignored & mask_of(*signal) == 0);
         let listen = |signal| Ok((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
         Ok(Self { streams: handled.map(listen).collect::<io::Result<_>>()?, probe: None, sent_to_group: 0 })
@@ -98,7 +98,7 @@ impl SignalListeners {
     fn read_probe_and_defer_sigint(&self) -> u64 {
         let handled = self.streams.iter().fold(0, |mask, (signal, _)| mask | mask_of(*signal));
         let Some(GroupProbe(probe)) = &self.probe else { return 0 };
-        let pending = read_mask(&probe.id().to_string(), PENDING_SIGNALS_FIELD).unwrap_or(0) & handled;
+        let pending = proc_files::status(probe.id()).map_or(0, |status| status.shdpnd) & handled;
 
         // After Ctrl-C, kvctl must die of SIGINT once it has cleaned up, or a calling bash script would continue.
         if pending & mask_of(Signal::SIGINT) != 0 {
@@ -138,9 +138,4 @@ impl Drop for GroupProbe {
 
 fn mask_of(signal: Signal) -> u64 {
     1 << (signal as i32 - 1)
-}
-
-fn read_mask(process: &str, field: &str) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(field)?.trim(), 16).ok())
 }

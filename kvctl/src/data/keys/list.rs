@@ -2,11 +2,10 @@
 //!
 //! Unlike `bulk::PageCursor` it does not retry, because a person is waiting and has chosen the timeout.
 
-use kvclient::{Client, ListQuery, Page};
+use kvclient::{Client, ListQuery};
 use kvnode_api::key_text;
 use kvnode_api::types::{CommonPrefix, ListItem};
 
-use crate::data::bulk::is_form_unsupported;
 use crate::error::CommandError;
 
 /// The server's maximum page size for a listing without values.
@@ -14,20 +13,16 @@ const PAGE_SIZE: usize = 1000;
 const PAGE_SIZE_WITH_VALUES: usize = 100;
 
 /// Lists the range. `query.limit` bounds the whole listing.
-///
-/// `query.form` asks for extra fields, such as sizes, which a node of release 0.1.0 rejects. That is an error if
-/// `needs_form` is set. Otherwise the keys are listed without those fields.
 pub(crate) async fn run(
     client: &Client,
     mut query: ListQuery,
-    needs_form: bool,
     mut on_key: impl FnMut(ListItem) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let page_size = if query.values { PAGE_SIZE_WITH_VALUES } else { PAGE_SIZE };
     let mut remaining = query.limit.unwrap_or(usize::MAX);
     while remaining > 0 {
         query.limit = Some(remaining.min(page_size));
-        let page = next_page(client, &mut query, needs_form).await?;
+        let page = client.list(&query).await?;
         remaining = remaining.saturating_sub(page.items.len());
         page.items.into_iter().try_for_each(&mut on_key)?;
         match page.next {
@@ -81,16 +76,4 @@ pub(crate) async fn run_delimited(
         }
     }
     Ok(())
-}
-
-/// Fetches a page. If an old node rejects `query.form`, the request for extra fields, and the caller can do without
-/// them, this page and all later ones are listed without it.
-async fn next_page(client: &Client, query: &mut ListQuery, needs_form: bool) -> Result<Page, CommandError> {
-    match client.list(query).await {
-        Err(error) if is_form_unsupported(&error) && !needs_form => {
-            query.form = None;
-            Ok(client.list(query).await?)
-        }
-        page => Ok(page?),
-    }
 }

@@ -1,15 +1,9 @@
-//! Converts the errors of `material` and `plugin` to command errors.
+//! Converts the errors of `plugin` to command errors.
 //!
 //! Each gets an exit code and a hint that names the next step.
 
-use super::{material, plugin};
+use super::plugin;
 use crate::error::CommandError;
-
-impl From<material::HashFileError> for CommandError {
-    fn from(error: material::HashFileError) -> Self {
-        Self::failed(error.to_string()).because_of_source(&error).hint("nothing was changed")
-    }
-}
 
 impl From<plugin::Error> for CommandError {
     fn from(error: plugin::Error) -> Self {

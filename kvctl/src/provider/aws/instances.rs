@@ -308,7 +308,3 @@ fn metrics_text(report: &AgentReport) -> Result<String, String> {
         None => Err("the instance sent no response".to_owned()),
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{InstanceError as Silent, ReloadOutcome as Done};

@@ -3,23 +3,17 @@
 //! Secrets are generated once and stored in the cluster's state directory, as for a local cluster; AWS gets copies.
 //! This module never logs, prints or sends them.
 
-use std::fs::File;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use certificates::write_private;
 use infra::network::Network;
+use infra::provider::aws::MAX_PEM_BYTES;
 use infra::provider::aws::{CertificateMaterial, MaterialError, MaterialSource, Secret, read_text};
-use infra::provider::aws::{MAX_ARTIFACT_BYTES, MAX_PEM_BYTES};
 use infra::user_data::tokens;
-use sha2::{Digest, Sha256};
 
-pub use crate::compat::material::{ensure, ensure_lasting, first_tokens, sha256};
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{self, ClusterDir, read_bounded, secrets};
 
-/// Buffer size for hashing a file.
-const READ_BLOCK: usize = 1024 * 1024;
 /// Maximum size of the token list, the same as on the nodes.
 const MAX_TOKEN_LIST_BYTES: u64 = 1 << 20;
 /// The load balancer's certificate is renewed this many seconds before it expires: a month.
@@ -102,33 +96,6 @@ pub fn secret_file(dir: &ClusterDir, parameter: &str) -> Option<PathBuf> {
     }
 }
 
-/// Returns a file's SHA-256 in lower-case hexadecimal, as `infra::desired` expects it.
-///
-/// # Errors
-/// The file cannot be read.
-pub fn hash_file(path: &Path) -> Result<String, HashFileError> {
-    let failed = |source| HashFileError { path: path.to_owned(), source };
-    // The upload rejects a longer file, so the rest need not be hashed.
-    let mut file = File::open(path).map_err(failed)?.take(MAX_ARTIFACT_BYTES);
-    let mut hash = Sha256::new();
-    let mut block = vec![0; READ_BLOCK];
-    loop {
-        match file.read(&mut block).map_err(failed)? {
-            0 => break,
-            count => hash.update(&block[..count]),
-        }
-    }
-    Ok(hex::encode(hash.finalize()))
-}
-
-/// A file that could not be hashed.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot read {}", path.display())]
-pub struct HashFileError {
-    path: PathBuf,
-    source: std::io::Error,
-}
-
 /// A [`MaterialSource`] that reads from the cluster's directory on demand.
 #[derive(Debug)]
 pub struct ClusterDirMaterial {
@@ -184,10 +151,6 @@ impl MaterialSource for ClusterDirMaterial {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ClusterDirMaterial as FolderMaterial, HashFileError as Unreadable};
-
 #[cfg(test)]
 mod tests {
     use infra::network::NetworkSpec;
@@ -203,7 +166,7 @@ mod tests {
         ensure_secrets(&dir, &network, false).expect("made");
         let binary = temporary.path().join("kvnode");
         std::fs::write(&binary, b"abc").expect("written");
-        let digest = hash_file(&binary).expect("read");
+        let digest = crate::provider::digest::sha256(&binary).expect("read");
         assert_eq!(digest, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
         let inputs =
             infra::desired::DesiredInputs { account: "123456789012".to_owned(), artifact_sha256: digest.clone() };

@@ -143,8 +143,6 @@ pub(super) fn parse_lease_vote(reported: Result<AgentReport, AgentError>) -> Lea
     let Some(response) = response else { return LeaseVote::Silent { why: "it sent no response".to_owned() } };
     match (response.status, serde_json::from_slice::<LeaseDocument>(&response.body)) {
         (200, Ok(document)) => LeaseVote::of_response(document),
-        // The node runs a release without leases.
-        (404, _) => LeaseVote::Unaware,
         _ => LeaseVote::Silent { why: error_message(&response) },
     }
 }
@@ -187,11 +185,11 @@ mod tests {
         let target_states = Ok(Some([("i-1".to_owned(), TargetState::InService)].into()));
         let observations = node_observations(all(), &target_states, &instances);
         let balancer = |node: &str| match &observations[&name(node)] {
-            NodeObservation::Answers(report) => Ok((report.balancer.clone(), report.clock.map(|clock| clock.micros))),
+            NodeObservation::Answers(report) => Ok((report.balancer.clone(), report.clock.micros)),
             NodeObservation::Silent { why } => Err(why.clone()),
         };
-        assert_eq!(balancer("a1"), Ok((Some(TargetState::InService), Some(10))), "by our clock");
-        assert_eq!(balancer("b1"), Ok((Some(TargetState::Out), Some(10))));
+        assert_eq!(balancer("a1"), Ok((Some(TargetState::InService), 10)), "by our clock");
+        assert_eq!(balancer("b1"), Ok((Some(TargetState::Out), 10)));
         assert_eq!(balancer("c1"), Err("refused; kvnode.service is failed".to_owned()));
         let (action, code, message) = ("elb:Describe".to_owned(), "Throttling".to_owned(), "no".to_owned());
         let unseen = Err(CloudFailure { action, code, message, class: FailureClass::Throttled });
@@ -239,7 +237,6 @@ mod tests {
         for (status, body, expected) in [
             (200, document(true), LeaseVote::Granted),
             (200, document(false), held),
-            (404, String::new(), LeaseVote::Unaware),
             (503, String::new(), LeaseVote::Silent { why: "HTTP status 503".to_owned() }),
         ] {
             assert_eq!(parse_lease_vote(reported(&[(status, body.as_str())])), expected);

@@ -196,11 +196,6 @@ fn is_new_enough(version: &str) -> bool {
     parts.is_some_and(|parts| parts.as_slice() >= &MIN_VERSION[..])
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{SessionManagerPlugin as Plugin, SsmTunnel as Tunnel};
-
-#[doc(hidden)]
 impl SessionManagerPlugin {
     pub fn become_it(&self, session: &SsmSession) -> std::io::Error {
         self.exec(session)

@@ -26,9 +26,7 @@ use super::remote_command::{self, AgentRequest, AgentResponse};
 use crate::provider::node_settings;
 use crate::provider::nodes::lease::{self, LeaseVote};
 use crate::rolling::change::{ChangeSide, RollChange};
-use crate::rolling::driver::{
-    ActionError, ChangeCheck, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver,
-};
+use crate::rolling::driver::{ActionError, ChangeCheck, LeaseRefused, OperatorLease, RollAction, RollDriver};
 use crate::rolling::observation::{ClusterObservation, NodeObservation, ObservedRing};
 use crate::rolling::settings::ObservedSettings;
 use crate::state::certificate_plan::CertificatePlan;
@@ -423,7 +421,7 @@ impl RollDriver for AwsRollDriver {
         }
     }
 
-    async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
+    async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<(), LeaseRefused> {
         self.operation.lock().clone_from(&lease.id);
         lease::acquire(lease, duration, async |request| self.request_lease(self.instances.keys(), request).await).await
     }
@@ -463,7 +461,3 @@ impl RollDriver for AwsRollDriver {
         texts.into_iter().map(|(node, text)| (node, parse(text))).collect()
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{AwsRollDriver as Instances, AwsRollTarget as Place};

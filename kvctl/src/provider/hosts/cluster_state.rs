@@ -174,14 +174,6 @@ pub fn store_binary(dir: &ClusterDir, binary: &Path) -> Result<String, Error> {
     Ok(digest)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    HostsState as Memory, cluster_dir as folder, list_clusters as clusters, remove_target_spec as forget_next,
-    save_target_spec as save_next, store_binary as keep_program, stored_binary_path as kept_program,
-    target_spec_file as next_file,
-};
-
 #[cfg(test)]
 mod tests {
     use infra::hosts::HostsSpec;

@@ -221,10 +221,6 @@ fn parse_service(text: &str) -> Option<SystemdService> {
     })
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{HostDisk as Disk, HostFacts as Facts, SystemdService as Service};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,7 +14,8 @@ use serde_json::{Map, Value, json};
 use super::cluster_state::{HostsState, stored_binary_path};
 use super::read_token::read_token_file;
 use super::settings::{SharedSettings, with_engine};
-use super::ssh::{common_options, shell_quote};
+use super::ssh::common_options;
+use crate::shell::shell_quote;
 use crate::state::{ClusterDir, secrets};
 
 /// The Ansible group that contains all nodes.
@@ -222,10 +223,6 @@ fn host_variables(dir: &ClusterDir, hosts: &Hosts, host: &Host) -> Map<String, V
 fn rule_variable(rule: &FirewallRule) -> Value {
     json!({ "what": rule.what, "protocol": rule.protocol, "port": rule.port, "from": rule.from })
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{AnsibleInventory as Inventory, InventoryCluster as Shape, from_hosts as of_hosts};
 
 #[cfg(test)]
 mod tests {

@@ -24,7 +24,3 @@ pub mod settings;
 pub mod ssh;
 pub(crate) mod ssh_config;
 pub(crate) mod tunnel;
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::cluster_state as memory;

@@ -25,9 +25,7 @@ use crate::provider::node_settings::MAX_CONFIG_BYTES;
 use crate::provider::nodes::ClusterNodes;
 use crate::provider::nodes::lease_guard::LeaseGuard;
 use crate::rolling::change::{ChangeSide, HostPatch, PatchState, RollChange};
-use crate::rolling::driver::{
-    ActionError, ChangeCheck, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver,
-};
+use crate::rolling::driver::{ActionError, ChangeCheck, LeaseRefused, OperatorLease, RollAction, RollDriver};
 use crate::rolling::limits::RollLimits;
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::settings::ObservedSettings;
@@ -324,7 +322,7 @@ impl RollDriver for HostsRollDriver {
         }
     }
 
-    async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
+    async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<(), LeaseRefused> {
         self.lease_guard.take(&self.dir, &self.nodes, lease, duration).await
     }
 
@@ -360,7 +358,3 @@ impl RollDriver for HostsRollDriver {
         service::observe_settings(&self.ssh, self.hosts.hosts()).await
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::HostsRollDriver as Machines;

@@ -92,10 +92,6 @@ fn sets_shared_setting(line: &str) -> bool {
     SETTINGS.iter().any(|(known, _)| *known == name) && !PER_NODE_SETTINGS.contains(&name)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::SharedSettings as Settings;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -20,8 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
-#[doc(hidden)]
-pub use crate::shell::shell_quote;
+use crate::shell::shell_quote;
 use crate::state::{self, ClusterDir};
 
 const NAME: &str = "ssh";
@@ -365,11 +364,6 @@ pub(crate) fn key_removal_command(output: &str) -> Option<String> {
     Some(format!("ssh-keygen -f {} -R {}", shell_quote(file), shell_quote(host)))
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::shell_quote as shell_word;
-
-#[doc(hidden)]
 impl Ssh {
     pub fn tell(&self, host: &Host, script: &str) {
         self.spawn_detached(host, script);

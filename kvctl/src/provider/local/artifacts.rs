@@ -157,13 +157,6 @@ pub fn remove_unused(dir: &ClusterDir, in_use: &BTreeSet<PathBuf>) {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    file_id as identity, original_or_copy as unchanged, remove_unused as tidy, store_binary as program,
-    store_change as change, store_remote_change as change_elsewhere,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;

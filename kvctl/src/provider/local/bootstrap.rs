@@ -49,7 +49,6 @@ pub enum Error {
     #[error("the disk of {node} is full, so it refuses writes")]
     DiskFull { node: NodeName },
     /// Like `DiskFull`, for so many nodes that none of them may restart.
-    #[doc(hidden)]
     #[error("the {} full, so writes are refused", describe_disks(nodes))]
     DisksFull { nodes: Vec<NodeName> },
     /// A node cannot become ready until an operator acts.
@@ -196,7 +195,7 @@ pub trait WaitProgress {
 }
 
 /// The deadline and progress output that all bootstrap steps share.
-pub struct BootstrapWait<'a, W = crate::compat::DefaultWaiting> {
+pub struct BootstrapWait<'a, W> {
     /// The daemons started by this run. The wait fails if one exits.
     pub started: &'a mut [StartedNode],
     pub deadline: Instant,
@@ -346,7 +345,3 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
         }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{BootstrapWait as Wait, WaitProgress as Waiting};

@@ -61,7 +61,6 @@ pub enum Error {
     #[error("cannot signal {node} (pid {pid})")]
     Signal { node: String, pid: u32, source: nix::Error },
     /// The node has stopped for a restart, but its ports are still in use.
-    #[doc(hidden)]
     #[error("{}", conflicts.join("\n"))]
     PortsTaken { conflicts: Vec<String> },
 }
@@ -387,13 +386,6 @@ async fn wait_for_exit(record: &ProcessRecord, deadline: Instant, waiting: impl 
     }
     true
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    KVNODE_BINARY as PROGRAM, MachineResources as Machine, StartedNode as Started, describe_argument_drift as drift,
-    find_binary as find_program, flag_value as value_of, node_arguments as arguments, prepare_node_files as prepare,
-};
 
 #[cfg(test)]
 mod tests {

@@ -20,7 +20,3 @@ pub mod roll;
 pub(in crate::provider) mod rollback;
 pub mod sockets;
 pub mod unauthenticated;
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::artifacts as kept;

@@ -7,9 +7,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use infra::processes::{LocalObservation, ObservedProcess, ProcessHealth};
 use infra::topology::{NodeName, Topology, TopologyNode};
 use kvclient::Client;
+use kvnode_api::types::NodeDocument;
 
 use super::launch::{self, MachineResources};
 use super::process::{self, ProcessRecord, ProcessStatus};
@@ -89,6 +91,17 @@ impl NodeClients {
     /// All nodes with their clients, by name.
     pub fn all(&self) -> impl Iterator<Item = (&NodeName, &Client)> {
         self.nodes.iter()
+    }
+
+    /// Returns the members as the first node to respond lists them; none if no node does.
+    pub(crate) async fn members(&self) -> Vec<NodeDocument> {
+        let mut requests: FuturesUnordered<_> = self.nodes.values().map(Client::nodes).collect();
+        while let Some(response) = requests.next().await {
+            if let Ok(members) = response {
+                return members;
+            }
+        }
+        Vec::new()
     }
 }
 
@@ -248,18 +261,4 @@ fn orphaned_nodes(dir: &ClusterDir, topology: &Topology) -> BTreeMap<NodeName, O
     let names = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<NodeName>().ok());
     let orphans = names.filter(|name| topology.node(name).is_none() && dir.data_dir(name).exists());
     orphans.map(|name| (name, ObservedProcess::Stopped)).collect()
-}
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    NodeClients as Clients, configured_endpoint as endpoint, current_endpoint as endpoint_now,
-    observe_nodes as observe, probe_health as health, read_credentials as credentials,
-};
-
-#[doc(hidden)]
-impl NodeClients {
-    pub fn with_patience(dir: &ClusterDir, topology: &Topology, timeout: Duration) -> Result<Self, ClientsError> {
-        Self::with_timeout(dir, topology, timeout)
-    }
 }

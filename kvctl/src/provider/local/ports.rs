@@ -130,13 +130,6 @@ fn shifted_ports(node: &TopologyNode, flags: &[&str], offset: u16) -> Option<Vec
     Some(suggestions)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    PortConflict as Trouble, PortHolder as Holder, RequiredAddress as Desired, find_conflicts as troubles,
-    node_addresses as of_node, suggest_ports as others,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;

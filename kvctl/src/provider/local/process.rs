@@ -1,7 +1,7 @@
 //! Starts daemons that outlive the terminal, identifies them reliably, and signals them.
 //!
-//! Pids are reused, so a process is ours only if its pid, start time and boot id all match the record. Start times are
-//! in clock ticks since boot, from field 22 of `/proc/<pid>/stat` (proc(5)). The callers decide what to start or stop.
+//! Pids are reused, so a process is ours only if its pid, start time and boot id all match the record. The callers
+//! decide what to start or stop.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -17,13 +17,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
+use crate::proc_files::{self, is_zombie};
 use crate::state::{ClusterDir, Error, read_bounded};
 
-/// Linux's `USER_HZ`, the unit of times in `/proc`. It does not depend on the kernel's own tick rate.
-pub const TICKS_PER_SECOND: u64 = 100;
 /// Longest wait for a process to complete an `exec`; it takes milliseconds even on a busy machine.
 const EXEC_TIMEOUT: Duration = Duration::from_secs(5);
-const ZOMBIE_STATE: char = 'Z';
 const MAX_RECORD_BYTES: u64 = 256 * 1024;
 /// Makes the daemon's allocator keep freed memory, as the systemd unit does. Otherwise each of the store's write
 /// buffers is faulted in again, page by page.
@@ -59,17 +57,6 @@ pub enum ProcessStatus {
     },
 }
 
-/// Selected fields of `/proc/<pid>/stat`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProcStat {
-    /// The state letter; `Z` is a zombie.
-    pub state: char,
-    /// Start time, in ticks since boot.
-    pub start_ticks: u64,
-    /// User plus system CPU time, in ticks.
-    pub busy_ticks: u64,
-}
-
 impl ProcessRecord {
     /// Loads a record. Returns `None` if the file does not exist.
     ///
@@ -94,25 +81,26 @@ impl ProcessRecord {
     /// Builds the record of a process, or returns `None` if it is not running.
     #[must_use]
     pub fn of_running(pid: u32) -> Option<Self> {
-        let stat = ProcStat::of(pid).filter(|stat| stat.state != ZOMBIE_STATE)?;
+        let stat = proc_files::stat(pid).filter(|stat| !is_zombie(stat))?;
         let program = fs::read_link(format!("/proc/{pid}/exe")).ok()?;
         let arguments = command_line(pid)?.into_iter().skip(1).collect();
         let (program, arguments) = command_after_detach(program, arguments);
-        Some(Self { pid, start_ticks: stat.start_ticks, boot: boot_id()?, program, arguments })
+        Some(Self { pid, start_ticks: stat.starttime, boot: boot_id()?, program, arguments })
     }
 
     /// Returns the current state of the recorded process.
     #[must_use]
     pub fn presence(&self) -> ProcessStatus {
-        let Some(stat) = ProcStat::of(self.pid) else { return ProcessStatus::Gone };
-        if stat.state == ZOMBIE_STATE {
+        let Some(stat) = proc_files::stat(self.pid) else { return ProcessStatus::Gone };
+        if is_zombie(&stat) {
             return ProcessStatus::Gone;
         }
-        let is_pid_reused = stat.start_ticks != self.start_ticks || boot_id().as_deref() != Some(&*self.boot);
+        let is_pid_reused = stat.starttime != self.start_ticks || boot_id().as_deref() != Some(&*self.boot);
         if is_pid_reused {
             return ProcessStatus::Other { program: short_name(self.pid) };
         }
-        ProcessStatus::Runs { age: age(stat.start_ticks) }
+        let uptime = proc_files::uptime().unwrap_or_default();
+        ProcessStatus::Runs { age: uptime.saturating_sub(proc_files::duration_of_ticks(stat.starttime)) }
     }
 
     /// Sends a signal if the recorded process is still running, and returns whether it was.
@@ -132,47 +120,17 @@ impl ProcessRecord {
     }
 }
 
-impl ProcStat {
-    /// Reads a process's statistics, or returns `None` if it does not exist.
-    #[must_use]
-    pub fn of(pid: u32) -> Option<Self> {
-        Self::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
-    }
-
-    /// Reads the text of `/proc/<pid>/stat`. The name in it may hold spaces and parentheses, so it is cut off first.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let fields: Vec<&str> = text[text.rfind(')')? + 1..].split_ascii_whitespace().collect();
-        // proc(5) numbers fields from 1, and field 3 is the first after the name.
-        let field = |number: usize| fields.get(number - 3).copied();
-        let number = |at: usize| field(at)?.parse::<u64>().ok();
-        Some(Self { state: field(3)?.chars().next()?, start_ticks: number(22)?, busy_ticks: number(14)? + number(15)? })
-    }
-}
-
-/// Returns the resident set size of a process.
-#[must_use]
-pub fn resident_bytes(pid: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kilobytes * 1024)
-}
-
 /// Whether a process has a handler for a signal. Without one, most signals would terminate it.
 #[must_use]
 pub fn has_signal_handler(pid: u32, signal: Signal) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let caught = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
     // Bit n - 1 stands for signal n (proc(5)).
-    caught.is_some_and(|mask| mask >> (signal as i32 - 1) & 1 == 1)
+    proc_files::stat(pid).is_some_and(|stat| stat.sigcatch >> (signal as i32 - 1) & 1 == 1)
 }
 
 /// The short name of a process.
 #[must_use]
 pub fn short_name(pid: u32) -> String {
-    let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    if name.trim().is_empty() { "an unknown program".to_owned() } else { name.trim().to_owned() }
+    proc_files::stat(pid).map_or_else(|| "an unknown program".to_owned(), |stat| stat.comm)
 }
 
 /// The process of a node, recorded or not, if it runs.
@@ -202,9 +160,7 @@ fn is_detaching(arguments: &[String]) -> bool {
 /// kvctl may have just left behind.
 #[must_use]
 pub fn find_by_data_dir(data_dir: &Path) -> Option<u32> {
-    let entries = fs::read_dir("/proc").ok()?;
-    let mut pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok());
-    pids.find(|pid| is_live_daemon_of(*pid, data_dir))
+    proc_files::pids().find(|pid| is_live_daemon_of(*pid, data_dir))
 }
 
 /// Whether a live process has this `--data-dir`, and is either kvnode or the kvctl child that is about to execute it.
@@ -218,7 +174,7 @@ fn is_live_daemon_of(pid: u32, data_dir: &Path) -> bool {
     let after_program_name = arguments.get(1..).unwrap_or_default();
     let is_daemon = is_kvnode || is_detaching(after_program_name);
 
-    names_data_dir && is_daemon && ProcStat::of(pid).is_some_and(|stat| stat.state != ZOMBIE_STATE)
+    names_data_dir && is_daemon && proc_files::stat(pid).is_some_and(|stat| !is_zombie(&stat))
 }
 
 /// Reads a process's command line. It is briefly empty during `exec`, so for kvnode and kvctl this waits until it
@@ -242,13 +198,6 @@ fn command_line(pid: u32) -> Option<Vec<String>> {
 
 fn boot_id() -> Option<String> {
     Some(fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.trim().to_owned())
-}
-
-fn age(start_ticks: u64) -> Duration {
-    let text = fs::read_to_string("/proc/uptime").unwrap_or_default();
-    let uptime: f64 = text.split(' ').next().and_then(|seconds| seconds.parse().ok()).unwrap_or(0.0);
-    let uptime = Duration::try_from_secs_f64(uptime).unwrap_or_default();
-    uptime.saturating_sub(Duration::from_millis(start_ticks * 1000 / TICKS_PER_SECOND))
 }
 
 /// Opens a private log file for appending.
@@ -322,28 +271,9 @@ fn inherited_descriptors() -> Vec<std::os::fd::RawFd> {
     numbers.filter(|number| *number > 2).collect()
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ProcStat as Stat, ProcessRecord as Record, ProcessStatus as Presence, find_for_node as of_node,
-    has_signal_handler as catches, short_name as name_of,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn parses_stat_with_any_process_name() {
-        let tail = "S 1 7 7 0 -1 4194560 1 0 0 0 30 12 0 0 20 0 5 0 123456 1000 200 18446744073709551615";
-        let expected = Some(ProcStat { state: 'S', start_ticks: 123_456, busy_ticks: 42 });
-        for name in ["kvnode", "a b", "x) S 9 (", ""] {
-            assert_eq!(ProcStat::parse(&format!("7 ({name}) {tail}")), expected, "{name}");
-        }
-        for bad in ["", "7", "7 (x)", "7 (x) S 1 2", ")"] {
-            assert_eq!(ProcStat::parse(bad), None, "{bad}");
-        }
-    }
 
     #[test]
     fn record_does_not_match_a_reused_pid() {

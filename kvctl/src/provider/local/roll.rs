@@ -21,9 +21,7 @@ use crate::provider::embedded;
 use crate::provider::nodes::ClusterNodes;
 use crate::provider::nodes::lease_guard::LeaseGuard;
 use crate::rolling::change::{ChangeSide, RollChange};
-use crate::rolling::driver::{
-    ActionError, ChangeCheck, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver,
-};
+use crate::rolling::driver::{ActionError, ChangeCheck, LeaseRefused, OperatorLease, RollAction, RollDriver};
 use crate::rolling::observation::{ClusterObservation, NodeObservation};
 use crate::rolling::settings::ObservedSettings;
 use crate::state::certificate_plan::CertificatePlan;
@@ -391,7 +389,7 @@ impl RollDriver for LocalRollDriver {
         }
     }
 
-    async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
+    async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<(), LeaseRefused> {
         self.lease_guard.take(&self.dir, &self.nodes, lease, duration).await
     }
 
@@ -427,7 +425,3 @@ impl RollDriver for LocalRollDriver {
         names.map(|name| (name.clone(), self.binary_for(&saved.start_of(name)))).collect()
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::LocalRollDriver as Machines;

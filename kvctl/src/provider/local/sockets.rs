@@ -6,15 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
-use std::path::Path;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use infra::verify::local::BoundSocket;
+use procfs_core::net::{TcpNetEntries, TcpState, UdpNetEntries, UdpState};
+use procfs_core::process::FDTarget;
+use procfs_core::{ExplicitSystemInfo, FromReadSI, ProcResult};
 
 use super::process;
+use crate::proc_files;
 
-/// Maximum bytes read from one table, about 100 000 sockets.
-const MAX_TABLE_BYTES: u64 = 16 * 1024 * 1024;
 /// The kernel resumes a UDP table at a row's number, so it skips or repeats a row if another socket closes or opens during
 /// the read. Such a table is read this many times.
 const UDP_TABLE_READS: usize = 4;
@@ -25,9 +26,13 @@ const TABLES: [SocketTable; 4] = [
     SocketTable { path: "/proc/net/tcp6", udp: false, must_exist: false },
     SocketTable { path: "/proc/net/udp6", udp: true, must_exist: false },
 ];
-const LOCAL_ADDRESS_COLUMN: usize = 1;
-const STATE_COLUMN: usize = 3;
-const INODE_COLUMN: usize = 9;
+/// The tables' parsers need only the byte order.
+const SYSTEM: ExplicitSystemInfo = ExplicitSystemInfo {
+    is_little_endian: cfg!(target_endian = "little"),
+    boot_time_secs: 0,
+    ticks_per_second: 0,
+    page_size: 0,
+};
 
 struct SocketTable {
     path: &'static str,
@@ -41,7 +46,7 @@ impl SocketTable {
         let reads = if self.udp { UDP_TABLE_READS } else { 1 };
         let mut rows = BTreeSet::new();
         for _ in 0..reads {
-            rows.extend(parse(&read(self.path)?, self.udp));
+            rows.extend(parse(fs::File::open(self.path)?, self.udp).map_err(io::Error::other)?);
         }
         Ok(rows)
     }
@@ -93,12 +98,6 @@ fn resolve_socket_owners(rows: Vec<SocketRow>) -> Vec<BoundSocket> {
     rows.into_iter().map(socket).collect()
 }
 
-fn read(path: &str) -> io::Result<String> {
-    let mut text = String::new();
-    fs::File::open(path)?.take(MAX_TABLE_BYTES).read_to_string(&mut text)?;
-    Ok(text)
-}
-
 fn matches_any(ip: IpAddr, addresses: &BTreeSet<Ipv4Addr>) -> bool {
     let ipv4 = match ip {
         IpAddr::V4(ip) => Some(ip),
@@ -107,26 +106,24 @@ fn matches_any(ip: IpAddr, addresses: &BTreeSet<Ipv4Addr>) -> bool {
     ip.is_unspecified() || ipv4.is_some_and(|ip| ip.is_unspecified() || addresses.contains(&ip))
 }
 
-/// Returns the listening sockets of a table such as `/proc/net/tcp`, whose first line holds the headings.
-fn parse(table: &str, udp: bool) -> impl Iterator<Item = SocketRow> {
-    // TCP sockets that listen are in state 0A, UDP sockets that are only bound in state 07.
-    let state = if udp { "07" } else { "0A" };
-    table.lines().skip(1).filter_map(move |line| {
-        let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-        if *fields.get(STATE_COLUMN)? != state {
-            return None;
-        }
-        let address = parse_address(fields.get(LOCAL_ADDRESS_COLUMN)?)?;
-        let inode = fields.get(INODE_COLUMN)?.parse().ok()?;
-        Some(SocketRow { address, udp, inode })
+/// Returns the listening sockets of a table such as `/proc/net/tcp`.
+fn parse(table: impl Read, udp: bool) -> ProcResult<Vec<SocketRow>> {
+    let row = |address, inode| SocketRow { address, udp, inode };
+    Ok(if udp {
+        // A UDP socket that is bound but not connected is in the state `Close`.
+        let bound = UdpNetEntries::from_read(table, &SYSTEM)?.0.into_iter().filter(|it| it.state == UdpState::Close);
+        bound.map(|socket| row(socket.local_address, socket.inode)).collect()
+    } else {
+        let listening =
+            TcpNetEntries::from_read(table, &SYSTEM)?.0.into_iter().filter(|it| it.state == TcpState::Listen);
+        listening.map(|socket| row(socket.local_address, socket.inode)).collect()
     })
 }
 
 /// Maps socket inodes to pids, in one pass over the processes that can be inspected.
 fn pids_by_inode(inodes: &BTreeSet<u64>) -> BTreeMap<u64, u32> {
     let mut holders = BTreeMap::new();
-    let Ok(processes) = fs::read_dir("/proc") else { return holders };
-    for pid in processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok()) {
+    for pid in proc_files::pids() {
         for inode in open_socket_inodes(pid).intersection(inodes) {
             // If processes share a socket, the first one is reported.
             holders.entry(*inode).or_insert(pid);
@@ -139,60 +136,18 @@ fn pids_by_inode(inodes: &BTreeSet<u64>) -> BTreeMap<u64, u32> {
 fn open_socket_inodes(pid: u32) -> BTreeSet<u64> {
     let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else { return BTreeSet::new() };
     let targets = descriptors.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
-    targets.filter_map(|target| socket_inode(&target)).collect()
+    let inodes = targets.filter_map(|target| match target.to_str()?.parse() {
+        Ok(FDTarget::Socket(inode)) => Some(inode),
+        _ => None,
+    });
+    inodes.collect()
 }
-
-/// Returns the inode from a descriptor's link target, such as `socket:[12345]`.
-fn socket_inode(link_target: &Path) -> Option<u64> {
-    link_target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
-}
-
-/// Parses `0100007F:1F90`: the address as 32-bit words in native byte order, then the port.
-fn parse_address(text: &str) -> Option<SocketAddr> {
-    const WORD_DIGITS: usize = 8;
-    const IPV4_DIGITS: usize = WORD_DIGITS;
-    const IPV6_DIGITS: usize = 4 * WORD_DIGITS;
-
-    let (ip, port) = text.split_once(':')?;
-    let port = u16::from_str_radix(port, 16).ok()?;
-    let word = |index: usize| {
-        let digits = ip.get(index * WORD_DIGITS..(index + 1) * WORD_DIGITS)?;
-        u32::from_str_radix(digits, 16).ok().map(u32::to_ne_bytes)
-    };
-    let ip = match ip.len() {
-        IPV4_DIGITS => IpAddr::V4(Ipv4Addr::from(word(0)?)),
-        IPV6_DIGITS => {
-            let bytes = [word(0)?, word(1)?, word(2)?, word(3)?].concat();
-            IpAddr::V6(Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?))
-        }
-        _ => return None,
-    };
-    Some(SocketAddr::new(ip, port))
-}
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::list_bound_sockets as bound;
 
 #[cfg(test)]
 mod tests {
     use std::net::{TcpListener, UdpSocket};
 
     use super::*;
-
-    #[test]
-    #[cfg(target_endian = "little")]
-    fn parses_only_listening_sockets() {
-        let table = "\
-  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
-   0: 0102007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 4711 1 0
-   1: 0101007F:1F0B 0100007F:9999 01 00000000:00000000 00:00000000 00000000  1000        0 4713 1 0
-   2: cut
-";
-        let address = "127.0.2.1:8080".parse().expect("an address");
-        assert_eq!(parse(table, false).collect::<Vec<_>>(), [SocketRow { address, udp: false, inode: 4711 }]);
-        assert_eq!(parse(table, true).count(), 0);
-    }
 
     #[test]
     fn own_sockets_are_seen_with_their_process() {
@@ -245,7 +200,15 @@ mod tests {
     fn listeners_are_found_by_address_or_wildcard() {
         let check = |address: &str, inode: Option<u64>| {
             let desired = address.parse().expect("an address");
-            assert_eq!(parse(TABLE, false).find(|row| row.blocks(desired)).map(|row| row.inode), inode, "{address}");
+            assert_eq!(
+                parse(TABLE.as_bytes(), false)
+                    .unwrap()
+                    .into_iter()
+                    .find(|row| row.blocks(desired))
+                    .map(|row| row.inode),
+                inode,
+                "{address}"
+            );
         };
         check("127.0.2.1:8080", Some(4711));
         check("127.0.1.1:8080", None);

@@ -178,10 +178,6 @@ async fn probe_gossip(address: SocketAddrV4) -> PortProbeOutcome {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::probe_all_nodes as dial;
-
 #[cfg(test)]
 mod tests {
     use std::net::{SocketAddr, TcpListener};

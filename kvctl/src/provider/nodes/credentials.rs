@@ -26,8 +26,6 @@ pub(crate) type NodeMetrics = BTreeMap<NodeName, Result<String, String>>;
 /// The reason that a node has not confirmed a change.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unconfirmed {
-    #[error("runs a release before 0.4.0")]
-    OldRelease,
     #[error("does not respond ({0})")]
     Silent(String),
     #[error("has not loaded the current {0} file")]
@@ -69,9 +67,7 @@ impl ExpectedCredentials<'_> {
         let deadline = clock::monotonic_now() + timeout;
         loop {
             let unconfirmed = self.find_unconfirmed(fetch().await?);
-            // A node of an old release reports no fingerprints, so waiting for it is useless.
-            let is_final = unconfirmed.iter().all(|(_, why)| *why == Unconfirmed::OldRelease);
-            if is_final || clock::monotonic_now() >= deadline {
+            if unconfirmed.is_empty() || clock::monotonic_now() >= deadline {
                 return Ok(unconfirmed);
             }
             clock::sleep(POLL_INTERVAL).await;
@@ -96,10 +92,6 @@ impl ExpectedCredentials<'_> {
 
     /// Returns why a node's metrics do not confirm the new credentials, or `None` if they do.
     fn check_node(&self, node: &NodeName, metrics: &str) -> Option<Unconfirmed> {
-        // A release that lacks this gauge reports no fingerprints either.
-        let gauge = metrics.lines().find_map(|line| line.strip_prefix("kvnode_credentials_outdated_connections "));
-        let Some(outdated_connection_count) = gauge else { return Some(Unconfirmed::OldRelease) };
-
         // A file without a fingerprint is not stale: a node without authentication loads no token file.
         let is_stale = |file: &&str| {
             let loaded = loaded_fingerprint(metrics, file);
@@ -111,7 +103,8 @@ impl ExpectedCredentials<'_> {
 
         // A rotation must also wait until the peer connections that use the old credentials are replaced.
         // The gauge is a whole number, so its text starts with `0` only if it is zero.
-        let has_outdated_connections = !outdated_connection_count.starts_with('0');
+        let gauge = metrics.lines().find_map(|line| line.strip_prefix("kvnode_credentials_outdated_connections "));
+        let has_outdated_connections = !gauge.is_some_and(|count| count.starts_with('0'));
         if self.is_rotation && has_outdated_connections { Some(Unconfirmed::Reconnecting) } else { None }
     }
 
@@ -150,6 +143,5 @@ mod tests {
         assert_eq!(check(&current, 0), None);
         assert_eq!(check(&current, 10), Some(Unconfirmed::Reconnecting));
         assert_eq!(check("00", 0), Some(Unconfirmed::Stale(KEYRING)));
-        assert_eq!(expected.check_node(node, "kvnode_ring_epoch 1\n"), Some(Unconfirmed::OldRelease));
     }
 }

@@ -163,10 +163,6 @@ fn ring_node_from_api(reported: &types::RingNode) -> Result<RingNode, String> {
     build_ring_node(id, &reported.name, &reported.zone, NodeState::Active)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ForecastOptions as Options, predict_ring_change as forecast};
-
 #[cfg(test)]
 pub(crate) mod tests {
     use kvnode_api::types::{MovingDocument, PartitionCounts, PartitionDocument, PartitionStatus, RingChangeDocument};

@@ -1,7 +1,6 @@
 //! Acquires the operator lease by counting the nodes' votes. The provider supplies the transport.
 //!
-//! A majority must grant the lease, so two operators cannot both hold it. Nodes of a release without leases do not
-//! vote. If no node votes, only the provider's own lock excludes other operators.
+//! A majority must grant the lease, so two operators cannot both hold it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use kvnode_api::types::{LeaseDocument, LeaseRequest};
 use kvnode_runtime::clock;
 use protocol::lease::MAX_LEASE_SECONDS;
 
-use crate::rolling::driver::{LeaseBasis, LeaseRefused, OperatorLease};
+use crate::rolling::driver::{LeaseRefused, OperatorLease};
 
 /// Requests that may each end in a split vote, before the lease counts as held by another operator.
 const MAX_REQUESTS: u32 = 8;
@@ -26,14 +25,11 @@ pub enum LeaseVote {
     /// Another operator holds the lease.
     Held {
         /// The id of that operator's lease.
-        #[doc(hidden)]
         id: String,
         holder: String,
         /// The lease's expiry, in RFC 3339.
         until: String,
     },
-    /// The node's release does not support leases.
-    Unaware,
     /// The node did not respond, or returned an error.
     Silent { why: String },
 }
@@ -51,7 +47,7 @@ pub(crate) async fn acquire(
     lease: &OperatorLease,
     duration: Duration,
     send: impl AsyncFn(LeaseRequest) -> Vec<(NodeName, LeaseVote)>,
-) -> Result<LeaseBasis, LeaseRefused> {
+) -> Result<(), LeaseRefused> {
     acquire_or_renew(duration, async |seconds| request_and_replace_leftovers(lease, seconds, &send).await).await
 }
 
@@ -66,7 +62,7 @@ pub(crate) async fn acquire(
 pub async fn acquire_or_renew(
     duration: Duration,
     request: impl AsyncFn(u32) -> Vec<(NodeName, LeaseVote)>,
-) -> Result<LeaseBasis, LeaseRefused> {
+) -> Result<(), LeaseRefused> {
     let seconds = u32::try_from(duration.as_secs()).unwrap_or(u32::MAX).clamp(1, MAX_LEASE_SECONDS);
     // The pause is random, so that operators who split the vote do not collide again.
     let pause = async || clock::sleep(MAX_SPLIT_PAUSE.mul_f64(rand::random())).await;
@@ -107,7 +103,7 @@ async fn request_until_decided(
     seconds: u32,
     request: impl AsyncFn(u32) -> Vec<(NodeName, LeaseVote)>,
     pause: impl AsyncFn(),
-) -> Result<LeaseBasis, LeaseRefused> {
+) -> Result<(), LeaseRefused> {
     let mut attempts = 1;
     loop {
         let votes = request(seconds).await;
@@ -126,14 +122,9 @@ async fn request_until_decided(
     }
 }
 
-/// Nodes that do not know the lease have no vote.
-fn count_voters(votes: &[(NodeName, LeaseVote)]) -> usize {
-    votes.iter().filter(|(_, vote)| *vote != LeaseVote::Unaware).count()
-}
-
 /// Whether a majority of the voters name the same other operator as the holder.
 fn has_majority_holder(votes: &[(NodeName, LeaseVote)]) -> bool {
-    let voters = count_voters(votes);
+    let voters = votes.len();
     let holders: Vec<&String> = votes
         .iter()
         .filter_map(|(_, vote)| if let LeaseVote::Held { holder, .. } = vote { Some(holder) } else { None })
@@ -142,18 +133,14 @@ fn has_majority_holder(votes: &[(NodeName, LeaseVote)]) -> bool {
     holders.iter().any(|holder| votes_for(holder) > voters / 2)
 }
 
-/// Succeeds if a majority granted the lease, or if no node supports leases. A refusal names another holder if there is
+/// Succeeds if a majority granted the lease. A refusal names another holder if there is
 /// one, and otherwise the nodes that did not respond.
-pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis, LeaseRefused> {
-    let voters = count_voters(votes);
+pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<(), LeaseRefused> {
+    let voters = votes.len();
     let granted = votes.iter().filter(|(_, vote)| *vote == LeaseVote::Granted).count();
     let needed = voters / 2 + 1;
-    if voters == 0 {
-        // No node's release supports leases, so the operation proceeds under the provider's lock alone.
-        return Ok(LeaseBasis::NobodyKnows);
-    }
     if granted >= needed {
-        return Ok(LeaseBasis::Majority);
+        return Ok(());
     }
 
     for (_, vote) in votes {
@@ -170,10 +157,6 @@ pub(super) fn count_votes(votes: &[(NodeName, LeaseVote)]) -> Result<LeaseBasis,
     });
     Err(LeaseRefused::TooFew { granted, needed, why: silent.collect::<Vec<_>>().join("; ") })
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{LeaseVote as Vote, acquire_or_renew as take};
 
 #[cfg(test)]
 #[path = "lease_race_tests.rs"]
@@ -197,7 +180,6 @@ mod tests {
             'g' => LeaseVote::Granted,
             'h' => held_by("ann"),
             'b' => held_by("bob"),
-            'u' => LeaseVote::Unaware,
             _ => LeaseVote::Silent { why: "refused".to_owned() },
         };
         let named = |(number, letter)| (format!("n{number}").parse().expect("a name"), vote(letter));
@@ -206,14 +188,14 @@ mod tests {
 
     fn check(letters: &str, expected: &str) {
         let counted = match count_votes(&votes(letters)) {
-            Ok(ground) => format!("{ground:?}"),
+            Ok(()) => "Majority".to_owned(),
             Err(refused) => refused.to_string(),
         };
         assert_eq!(counted, expected, "{letters}");
     }
 
     #[test]
-    fn lease_needs_a_majority_of_supporting_nodes() {
+    fn lease_needs_a_majority() {
         check("ggg", "Majority");
         check("gg-", "Majority");
         check("ggh", "Majority");
@@ -223,10 +205,6 @@ mod tests {
             "ggg---",
             "too few nodes granted the maintenance lease (3, but it needs 4): n3: refused; n4: refused; n5: refused",
         );
-        check("guu", "Majority");
-        check("huu", "ann holds this cluster's maintenance lease until noon");
-        check("-uu", "too few nodes granted the maintenance lease (0, but it needs 1): n0: refused");
-        check("uuu", "NobodyKnows");
     }
 
     /// Covers all votes of up to five nodes.

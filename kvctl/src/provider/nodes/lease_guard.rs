@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::provider::nodes::ClusterNodes;
-use crate::rolling::driver::{ActionError, LeaseBasis, LeaseRefused, OperatorLease};
+use crate::rolling::driver::{ActionError, LeaseRefused, OperatorLease};
 use crate::state::{ClusterDir, ClusterLock, Error, describe_lock_holder};
 
 /// Holds the directory lock and the lease once [`LeaseGuard::take`] succeeds.
@@ -48,7 +48,7 @@ impl LeaseGuard {
         nodes: &ClusterNodes,
         lease: &OperatorLease,
         duration: Duration,
-    ) -> Result<LeaseBasis, LeaseRefused> {
+    ) -> Result<(), LeaseRefused> {
         let is_first_attempt = !self.is_held();
         if is_first_attempt {
             *self.dir_lock.lock() = Some(dir.lock()?);

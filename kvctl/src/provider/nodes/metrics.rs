@@ -82,9 +82,10 @@ impl<'a> MetricsLine<'a> {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::parse_latencies as latencies;
+/// Returns the node's release.
+pub(crate) fn parse_release(text: &str) -> Option<&str> {
+    text.lines().find_map(|line| line.strip_prefix("kvnode_build_info{version=\"")?.split('"').next())
+}
 
 #[cfg(test)]
 mod tests {

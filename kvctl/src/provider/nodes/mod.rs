@@ -21,7 +21,7 @@ use kvclient::Client;
 use kvnode_api::types::LeaseRequest;
 use kvnode_runtime::clock;
 
-use crate::rolling::driver::{ActionError, LeaseBasis, LeaseRefused, OperatorLease};
+use crate::rolling::driver::{ActionError, LeaseRefused, OperatorLease};
 use crate::rolling::observation::{ClusterObservation, NodeObservation, ObservedRing, RollNodeReport};
 use lease::LeaseVote;
 use report::{NodeResponses, RoundTrip};
@@ -116,7 +116,7 @@ impl ClusterNodes {
     ///
     /// # Errors
     /// Another operator holds the lease, or too few nodes responded.
-    pub async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
+    pub async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<(), LeaseRefused> {
         lease::acquire(lease, duration, async |request| self.request_lease(request).await).await
     }
 
@@ -134,7 +134,7 @@ impl ClusterNodes {
 
     /// Finds out whether the lease would be granted. A node answers a release under an unused id with the holder, and
     /// grants nothing that could make another operator's request fail.
-    pub(crate) async fn check_lease(&self) -> Result<LeaseBasis, LeaseRefused> {
+    pub(crate) async fn check_lease(&self) -> Result<(), LeaseRefused> {
         let unused = OperatorLease { id: "check".to_owned(), holder: "a waiting command".to_owned() };
         lease::count_votes(&self.request_lease(unused.request(0)).await)
     }
@@ -144,8 +144,6 @@ impl ClusterNodes {
         let votes = self.nodes.iter().map(|(name, (_, client))| async move {
             let vote = match client.lease(request).await {
                 Ok(response) => LeaseVote::of_response(response),
-                // A release without leases does not have this endpoint.
-                Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => LeaseVote::Unaware,
                 Err(error) => LeaseVote::Silent { why: error.to_string() },
             };
             (name.clone(), vote)
@@ -176,7 +174,3 @@ async fn observe(client: &Client) -> Result<RollNodeReport, kvclient::Error> {
     let (readyz, metrics) = tokio::try_join!(client.readyz(), client.metrics())?;
     Ok(report::build_node_report(&NodeResponses { cluster: &cluster, readyz: &readyz.text, metrics: &metrics, asked }))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ClusterNodes as Nodes, metrics as figures};

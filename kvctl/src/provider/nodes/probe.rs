@@ -72,7 +72,3 @@ async fn read(
     };
     Err(QuorumProbeError::WrongRead { node: (*node).clone(), writer: (*writer).clone(), read: wrong_content })
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{QuorumProbeError as Failure, write_and_read as through};

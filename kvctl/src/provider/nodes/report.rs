@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use infra::topology::NodeName;
-use kvnode_api::types::{ClusterDocument, ConditionKind, NodeDocument, NodeState, PartitionsDocument, ThisNode};
+use kvnode_api::types::{ClusterDocument, ConditionKind, NodeDocument, NodeState, PartitionsDocument};
 
 use super::metrics;
 use crate::rolling::observation::{ClockOffset, ObservedPeer, ObservedRing, RollNodeReport};
@@ -39,9 +39,6 @@ pub fn build_node_report(responses: &NodeResponses<'_>) -> RollNodeReport {
     let own_entry = cluster.nodes.iter().find(|node| node.id == this.id);
     let peers = cluster.nodes.iter().filter(|node| node.id != this.id);
     let parse_name = |name: &String| name.parse::<NodeName>().ok();
-    // An older release reports neither its activity nor its clock. The missing fields read as empty or zero.
-    let reports_activity = !this.started.is_empty();
-    let reports_clock = this.now_micros > 0;
 
     let not_ready =
         not_ready_ignoring_quorum(responses.readyz).or_else(|| health_warning(responses.metrics, &own_entry?.name));
@@ -50,25 +47,19 @@ pub fn build_node_report(responses: &NodeResponses<'_>) -> RollNodeReport {
     let peers_with_dirty_partitions = this.dirty.iter().filter(|(_, partitions)| !partitions.is_empty());
 
     RollNodeReport {
-        process: process_id(this),
+        process: format!("{} {}", this.pid, this.started),
         version: own_entry.map(|node| node.version.clone()).unwrap_or_default(),
         not_ready,
         draining: this.draining,
         epoch: (cluster.epoch, cluster.epoch_hash.clone()),
-        in_flight: reports_activity.then_some(this.requests_in_flight),
-        clock: reports_clock.then(|| clock_offset(this.now_micros, responses.asked)),
+        in_flight: this.requests_in_flight,
+        clock: clock_offset(this.now_micros, responses.asked),
         hints: peers_with_hints.filter_map(|(name, count)| Some((parse_name(name)?, *count))).collect(),
         dirty: peers_with_dirty_partitions.filter_map(|(name, _)| parse_name(name)).collect(),
         members: peers.filter_map(|node| Some((parse_name(&node.name)?, to_observed_peer(node)))).collect(),
         latencies: metrics::parse_latencies(responses.metrics),
         balancer: None,
     }
-}
-
-/// Returns an id that changes with each restart. A release that does not report its start time is identified by its pid
-/// alone, which is reused only after pids wrap around.
-fn process_id(this: &ThisNode) -> String {
-    if this.started.is_empty() { this.pid.to_string() } else { format!("{} {}", this.pid, this.started) }
 }
 
 /// Estimates the clock offset. The node read its clock at the midpoint of the request, ± half the round trip.
@@ -173,13 +164,6 @@ pub(crate) fn is_rebuilding(reasons: &str) -> bool {
     reasons.contains(" rebuilt")
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    NodeResponses as Answers, RoundTrip as Asked, build_node_report as report, failed_readiness_checks as not_ready,
-    to_observed_ring as ring,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -244,7 +228,8 @@ mod tests {
             "partition_status": {"ok": 8, "degraded": 0, "quorum": 0, "unavailable": 0},
             "this_node": {
                 "id": "1", "pid": 41, "uptime_seconds": 5, "draining": true, "store_bytes": 0, "records": 0,
-                "hints": {"b1": 2, "c1": 0}, "hint_bytes": 9, "dirty": {"c1": [4], "b1": []}, "health_score": 0
+                "hints": {"b1": 2, "c1": 0}, "hint_bytes": 9, "dirty": {"c1": [4], "b1": []}, "health_score": 0,
+                "started": "2026-01-01T00:00:00.000001Z", "now_micros": 999_900, "requests_in_flight": 4
             },
             "nodes": [node("1", "a1", "alive"), node("2", "b1", "draining"), node("3", "c1", "suspect")]
         }))
@@ -255,18 +240,10 @@ mod tests {
     fn report_covers_the_node_and_its_peers() {
         let cluster = cluster();
         let round_trip = RoundTrip { sent: 1_000_000, answered: 1_000_300 };
-        let report = |cluster: &ClusterDocument| {
-            build_node_report(&NodeResponses { cluster, readyz: "ok", metrics: "", asked: round_trip })
-        };
-        let mut newer = cluster.clone();
-        newer.this_node.started = "2026-01-01T00:00:00.000001Z".to_owned();
-        (newer.this_node.now_micros, newer.this_node.requests_in_flight) = (999_900, 4);
-        let newer = report(&newer);
-        assert_eq!((newer.process.as_str(), newer.in_flight), ("41 2026-01-01T00:00:00.000001Z", Some(4)));
-        let behind = ClockOffset { micros: -250, uncertainty: Duration::from_micros(150) };
-        assert_eq!(newer.clock, Some(behind));
-        let report = report(&cluster);
-        assert_eq!((report.process.as_str(), report.in_flight, report.clock), ("41", None, None), "an old release");
+        let report =
+            build_node_report(&NodeResponses { cluster: &cluster, readyz: "ok", metrics: "", asked: round_trip });
+        assert_eq!((report.process.as_str(), report.in_flight), ("41 2026-01-01T00:00:00.000001Z", 4));
+        assert_eq!(report.clock, ClockOffset { micros: -250, uncertainty: Duration::from_micros(150) });
         let name = |text: &str| text.parse::<NodeName>().expect("a name");
         assert_eq!((report.version.as_str(), report.draining, report.not_ready), ("0.1.0", true, None));
         assert_eq!(report.epoch, (3, "beef".to_owned()));

@@ -91,10 +91,3 @@ impl From<IoError> for Error {
         Self::Io { action, path, source }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    MIN_VERSION as OLDEST, PlanMode as Mode, RunControl as Watch, TerraformBinary as Program,
-    TerraformPlanFile as Planned, TerraformWorkspace as Workspace,
-};

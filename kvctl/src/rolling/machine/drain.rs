@@ -285,9 +285,6 @@ impl RollMachine {
             Some(DrainBlocker::StillInService) => {
                 ("the load balancer still sends requests".to_owned(), self.limits.deregistration)
             }
-            Some(DrainBlocker::Deregistering) => {
-                ("the load balancer is draining it".to_owned(), self.limits.deregistration)
-            }
             Some(DrainBlocker::Requests(count)) => (format!("{count} requests in flight"), self.limits.requests),
         }
     }

@@ -24,6 +24,7 @@ use crate::rolling::limits::RollLimits;
 use crate::rolling::reason::UnsafeReason;
 use crate::rolling::safety::{SafetyExceptions, blocking_reasons};
 use crate::routes;
+use crate::runner::releases;
 use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::ui::progress::ProgressTask;
@@ -123,7 +124,7 @@ pub(crate) async fn run(
 
     // From here on, Ctrl-C only requests a stop, so that the nodes are still repaired.
     session.interruption.end_orderly();
-    let lease = acquire_lease(session, injector, plan.drill).await?;
+    let lease = acquire_lease(injector, plan.drill).await?;
 
     let load = DrillWorkload::new(clients.targets, clients.is_affected);
     let injection = async {
@@ -149,24 +150,17 @@ pub(crate) async fn run(
 }
 
 /// Takes the lease that excludes other operators for the whole drill.
-async fn acquire_lease(
-    session: &Session,
-    injector: &impl FaultInjector,
-    drill: &DrillOptions,
-) -> Result<OperatorLease, CommandError> {
+async fn acquire_lease(injector: &impl FaultInjector, drill: &DrillOptions) -> Result<OperatorLease, CommandError> {
     let id = format!("drill-{}", clock::wall_micros());
     let lease = OperatorLease { id, holder: format!("kvctl drill (pid {})", std::process::id()) };
 
     // The lease must cover the fault, the normal traffic before and after it, and the wait for recovery.
     let lease_duration = drill.fault_duration + 2 * drill.margin + drill.timeout;
     let granted = injector.lease(&lease, lease_duration).await;
-    let lease_basis = granted.map_err(|refused| {
+    granted.map_err(|refused| {
         let error = CommandError::new(Exit::Refused, refused.to_string()).hint("nothing was changed");
         if refused.has_other_holder() { error.contended() } else { error }
     })?;
-    if let Some(warning) = lease_basis.warning() {
-        session.ui.warn(warning);
-    }
     Ok(lease)
 }
 
@@ -249,6 +243,8 @@ async fn refuse_unsafe(injector: &impl FaultInjector, plan: &DrillPlan<'_>) -> R
     let deadline = clock::monotonic_now() + limits.settle;
     loop {
         let observation = injector.observe().await;
+        releases::refuse_old_observed(&observation)?;
+
         let already_unhealthy = false;
         let mut reasons = blocking_reasons(&observation, &plan.nodes, already_unhealthy, consent, &limits);
         if plan.drill.accept_outage {

@@ -10,7 +10,7 @@ use kvnode_runtime::clock;
 use super::journal_file;
 use super::progress::RollDisplay;
 use crate::error::CommandError;
-use crate::rolling::driver::{ActionError, LeaseBasis, OperatorLease, RollAction, RollDriver};
+use crate::rolling::driver::{ActionError, OperatorLease, RollAction, RollDriver};
 use crate::rolling::event::RollOutcome;
 use crate::rolling::journal::{RestartBatch, RollJournal};
 use crate::rolling::machine::{RollDecision, RollGoal, RollMachine};
@@ -34,8 +34,6 @@ pub(crate) struct RollRunner<'a, D> {
     /// The journal as it was last saved. `None` if this roll has none on disk.
     written: Option<RollJournal>,
     reported_interruption: bool,
-    /// The basis on which the lease was last granted, kept so that its warning is printed once.
-    lease_basis: Option<LeaseBasis>,
 }
 
 impl<'a, D: RollDriver> RollRunner<'a, D> {
@@ -52,18 +50,7 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
         // Only a resumed roll already has its journal on disk.
         let is_own = |saved: &RollJournal| machine.goal() == RollGoal::Restart && saved.id == machine.journal().id;
         let written = journal_file::load(dir).ok().flatten().filter(is_own);
-        Self {
-            session,
-            dir,
-            driver,
-            machine,
-            screen,
-            lease,
-            began,
-            written,
-            reported_interruption: false,
-            lease_basis: None,
-        }
+        Self { session, dir, driver, machine, screen, lease, began, written, reported_interruption: false }
     }
 
     pub(super) fn elapsed(&self) -> Duration {
@@ -121,8 +108,7 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
                 RollDecision::Lease => {
                     let requested_at = self.elapsed();
                     let response = self.driver.lease(&self.lease, self.machine.lease_time()).await;
-                    self.warn_about_lease(response.as_ref().ok().copied());
-                    self.machine.leased(requested_at, response.map(drop));
+                    self.machine.leased(requested_at, response);
                 }
                 RollDecision::CheckPatches(nodes) => {
                     let checks = join_all(nodes.iter().map(|node| self.driver.patch_state(node)));
@@ -138,17 +124,6 @@ impl<'a, D: RollDriver> RollRunner<'a, D> {
                     let results = self.with_redraws(self.perform(&actions)).await;
                     self.machine.performed(self.elapsed(), &results);
                 }
-            }
-        }
-    }
-
-    /// Warns if a granted lease does not exclude other machines. `lease_basis` is `None` after a refusal. A renewal on
-    /// the same basis does not repeat the warning.
-    fn warn_about_lease(&mut self, lease_basis: Option<LeaseBasis>) {
-        if lease_basis.is_some() && lease_basis != self.lease_basis {
-            self.lease_basis = lease_basis;
-            if let Some(warning) = lease_basis.and_then(LeaseBasis::warning) {
-                self.session.ui.warn(warning);
             }
         }
     }

@@ -8,7 +8,6 @@ pub(crate) mod drive;
 pub(crate) mod journal_file;
 pub(crate) mod output;
 mod progress;
-mod releases;
 mod review;
 
 use std::fs::File;
@@ -33,6 +32,7 @@ use crate::rolling::machine::{RollGoal, RollMachine};
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::order::{self, MaxUnavailable};
 use crate::rolling::reason::UnsafeReason;
+use crate::runner::releases;
 use crate::session::Session;
 use crate::state::ClusterDir;
 
@@ -186,7 +186,7 @@ impl<D: RollDriver> Roll<'_, D> {
         let machine = match unfinished {
             Some(journal) if self.options.abandon => RollMachine::abandoning(journal, limits),
             Some(journal) if self.options.resume => {
-                releases::refuse_skipped_release(&observation, &journal).await?;
+                releases::refuse_roll(&observation, &journal).await?;
                 RollMachine::new(journal, limits)
             }
             _ => {
@@ -211,7 +211,7 @@ impl<D: RollDriver> Roll<'_, D> {
         if options.purpose == RollPurpose::SettingsOfUnready && journal.left.is_empty() {
             return Ok(Exit::Ok);
         }
-        releases::refuse_skipped_release(observation, &journal).await?;
+        releases::refuse_roll(observation, &journal).await?;
 
         let (batches, mut reasons) = order::preview(observation, &journal, &limits);
         let in_order: Vec<NodeName> = batches.iter().flat_map(|batch| batch.nodes.clone()).collect();

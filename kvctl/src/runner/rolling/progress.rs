@@ -152,7 +152,7 @@ fn preflight_summary(observation: &ClusterObservation) -> String {
     let epoch = observation.ring.as_ref().map_or("no ring".to_owned(), |ring| format!("epoch {}", ring.epoch));
     let hints: u64 = reports.iter().flat_map(|report| report.hints.values()).sum();
 
-    let offsets_micros: Vec<i64> = reports.iter().filter_map(|report| Some(report.clock?.micros)).collect();
+    let offsets_micros: Vec<i64> = reports.iter().map(|report| report.clock.micros).collect();
     let clocks = match (offsets_micros.iter().min(), offsets_micros.iter().max()) {
         (Some(earliest), Some(latest)) => {
             let upper_bound_millis = (latest - earliest) / 1000 + 1;

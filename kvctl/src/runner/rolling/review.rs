@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use infra::topology::NodeName;
 use serde::Serialize;
 
-use super::releases;
 use crate::provider::node_settings;
 use crate::rolling::change::{HostPatch, RollChange};
 use crate::rolling::driver::{ChangeCheck, RollDriver};
 use crate::rolling::journal::RollJournal;
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::settings::SettingsPlan;
+use crate::runner::releases;
 
 /// A roll's change, and the result of its check. It is the JSON field `change`.
 #[derive(Debug, Serialize)]

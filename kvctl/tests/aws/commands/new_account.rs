@@ -39,7 +39,7 @@ pub(crate) fn check_forbidden_balancer(bed: &AwsTestBed, engine: &str, exit: i32
     let refused = kvctl(&up);
     let advice = &refused.exits(exit).stderr;
     assert!(advice.contains("ask AWS Support") && !advice.contains("report a bug"), "{refused}");
-    let commands = kvctl::advice::find(advice.split_once("you can delete it").expect("a way out").1);
+    let commands = crate::printed_commands::find_commands(advice.split_once("you can delete it").expect("a way out").1);
     kvctl(&format!("{} --yes", commands[0].words[1..].join(" "))).exits(0);
 
     let lines = advice.lines().skip_while(|line| !line.ends_with("settings in cluster.yaml:")).skip(1);

@@ -110,7 +110,9 @@ impl LocalTestCluster {
     /// Runs the first command that `reported` suggests after `label`, asserts success, and returns its output.
     #[track_caller]
     pub(crate) fn follow_hint(&self, reported: &str, label: &str) -> String {
-        let suggested = reported.split_once(label).and_then(|(_, rest)| kvctl::advice::find(rest).into_iter().next());
+        let suggested = reported
+            .split_once(label)
+            .and_then(|(_, rest)| crate::printed_commands::find_commands(rest).into_iter().next());
         let suggested = suggested.unwrap_or_else(|| panic!("no command after {label:?} in: {reported}"));
         self.exits(0, &suggested.words[1..].join(" ").replace("HOME", &self.home.path().to_string_lossy()))
     }

@@ -25,6 +25,7 @@ mod lost_data;
 mod maintenance;
 mod monitoring;
 mod multiple_clusters;
+mod old_nodes;
 mod operations;
 mod page;
 mod pasted_commands;

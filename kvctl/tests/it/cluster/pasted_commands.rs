@@ -65,7 +65,7 @@ fn an_undo_hint_overrides_the_variables_that_its_command_overrode() {
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
     let imported = run("--context local kv import new.env --overwrite --undo-file undo.jsonl --yes");
-    let hint = kvctl::advice::find(&imported).pop().expect("a hint");
+    let hint = crate::printed_commands::find_commands(&imported).pop().expect("a hint");
     run(&format!("{} --yes", hint.words[1..].join(" ")));
 
     assert_eq!(local.succeeds("kv get database"), "old");

@@ -18,8 +18,6 @@ use super::local::LocalTestCluster;
 const CLIENTS: usize = 64;
 /// The variable with the path of the previous release's kvnode, next to its kvctl. `.ci/previous.sh` builds both.
 const PREVIOUS_KVNODE_VAR: &str = "KVSTORE_PREVIOUS_KVNODE";
-/// The variable with the paths of each kvctl from before the previous release, separated by colons.
-const OLDER_KVCTL_VAR: &str = "KVSTORE_OLDER_KVCTL";
 
 /// Runs a roll under load and asserts that every node restarted. Returns its start and end times.
 #[track_caller]
@@ -179,19 +177,4 @@ fn cluster_of_the_previous_release_upgrades_and_keeps_serving_its_kvctl() {
     load.finish().assert_linearizable();
 
     assert_released_commands_work(&local, &kvctl);
-}
-
-#[test]
-#[ignore = "deep: upgrade"]
-fn kvctl_of_an_older_release_operates_todays_nodes() {
-    let Some(paths) = std::env::var_os(OLDER_KVCTL_VAR) else {
-        return testkit::skip(&format!("the test of an older kvctl needs {OLDER_KVCTL_VAR}"));
-    };
-    for kvctl in std::env::split_paths(&paths) {
-        let local = LocalTestCluster::new();
-        let up = format!("{} --nodes-per-zone 2 --kvnode {}", local.first_up(), current_binary().display());
-        run_released(&local, &kvctl, &up);
-        run_released(&local, &kvctl, "kv put app/old stored-before");
-        assert_released_commands_work(&local, &kvctl);
-    }
 }

@@ -207,7 +207,7 @@ impl<C: WalkedCluster> Walk<C> {
             }
 
             let changes_something = |words: &[String]| !["logs", "verify", "doctor"].contains(&words[1].as_str());
-            let mut commands = kvctl::advice::find(&text).into_iter().map(|found| found.words);
+            let mut commands = crate::printed_commands::find_commands(&text).into_iter().map(|found| found.words);
             let advice = commands.find(|words| changes_something(words)).map(|words| words[1..].join(" "));
             let now = clock::monotonic_now();
             if advice != seen.0 {

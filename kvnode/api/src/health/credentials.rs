@@ -1,7 +1,7 @@
 //! The conditions of certificates, keyrings and tokens: expiry, refused files, and differences between nodes.
 //!
-//! Released clients match on `ConditionKind`, so these conditions have the kind `other`. Each summary begins with the
-//! subject of its [`CredentialTopic`], which identifies it in metrics and in the journal. There is at most one for
+//! Clients match on `ConditionKind`, so these conditions have the kind `other`. Their [`CredentialTopic`] identifies
+//! them in JSON, in metrics and in the journal. There is at most one for
 //! each topic, and it belongs to no node, so that it never blocks the rolling restart that may end it.
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ const MAX_ADVISED_TOKENS: usize = 5;
 /// The type of a credential condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CredentialTopic {
-    /// The metric label `kind`.
+    /// The condition's `topic`, and the metric label `kind`.
     pub name: &'static str,
     subject: &'static str,
 }
@@ -61,10 +61,11 @@ impl CredentialTopic {
     /// Returns the topic of a condition, if it is about credentials.
     #[must_use]
     pub fn of(condition: &Condition) -> Option<Self> {
-        if condition.kind != ConditionKind::Other {
-            return None;
-        }
-        Self::ALL.into_iter().find(|topic| condition.summary.starts_with(topic.subject))
+        Self::ALL.into_iter().find(|topic| match &condition.topic {
+            Some(name) => name == topic.name,
+            // Nodes of release 0.8.0 send no topic.
+            None => condition.kind == ConditionKind::Other && condition.summary.starts_with(topic.subject),
+        })
     }
 
     /// Creates a condition that begins at `now`, in Unix seconds. Its summary is the subject and `predicate`.
@@ -73,7 +74,8 @@ impl CredentialTopic {
         let summary = format!("{} {predicate}", self.subject);
         let cause = cause.to_owned();
         let since = times::moment(now.unsigned_abs().saturating_mul(1_000_000)).unwrap_or_default();
-        Condition { kind: ConditionKind::Other, severity, node: None, summary, cause, since, advice }
+        let topic = Some(self.name.to_owned());
+        Condition { kind: ConditionKind::Other, topic, severity, node: None, summary, cause, since, advice }
     }
 }
 
@@ -198,16 +200,7 @@ impl<'a> RingCredentials<'a> {
     /// Collects the validity of each node's certificate and of the CA that expires first. The load balancer's
     /// certificate is left out, because only kvctl knows it.
     fn issued_certificates(&self) -> IssuedCertificates<'a> {
-        let mut nodes = self.validities(CERTIFICATE);
-        // A node that still runs release 0.3.0 is missing from `nodes`, because it reports only the expiry time.
-        for member in self.facts.members.iter().filter(|member| member.in_ring()) {
-            if let Some(not_after) = member.report().and_then(|report| report.certificate_end_seconds)
-                && nodes.iter().all(|(name, _)| *name != member.name)
-            {
-                let unknown_start = 0;
-                nodes.push((&member.name, Validity { not_before: unknown_start, not_after }));
-            }
-        }
+        let nodes = self.validities(CERTIFICATE);
         let ca = self.validities(CA).into_iter().map(|(_, ca)| ca).min_by_key(|ca| ca.not_after);
         let has_newer_ca = self.reports.iter().any(|(_, report)| report.trusts_newer_ca);
         IssuedCertificates { ca, has_newer_ca, nodes, balancer: None }

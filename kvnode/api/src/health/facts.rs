@@ -190,7 +190,7 @@ impl Facts {
     ) -> Condition {
         let node = node.map(|node| node.name.clone());
         let since = self.timestamp_seconds_ago(0);
-        Condition { kind, severity: Severity::Warning, node, summary, cause, since, advice }
+        Condition { kind, topic: None, severity: Severity::Warning, node, summary, cause, since, advice }
     }
 }
 

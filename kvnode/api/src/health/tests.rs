@@ -98,7 +98,7 @@ fn missing_nodes_degrade_and_then_stop_the_cluster() {
 fn slow_nodes_are_named() {
     let assessed = |facts: &Facts, observers: &[&str], slowness: &Slowness| {
         let measured = observers.iter().map(|name| (format!("id of {name}"), slowness.clone())).collect();
-        let health = assess_with_details(facts, &measured, &BTreeMap::new());
+        let health = assess_with_details(facts, &NodeDetails { slowness: measured, ..NodeDetails::default() });
         let conditions = health.conditions.iter().map(|it| format!(", {}: {}", it.kind.name(), it.summary));
         format!("{:?}, {}{}", health.verdict, health.nodes[0].status, conditions.collect::<String>())
     };
@@ -119,7 +119,7 @@ fn slow_nodes_are_named() {
 /// Formats the verdict, its summary, the status of a1 and the causes, if these nodes report these failures.
 fn describe_failures(facts: &Facts, nodes: &[&str], failures: &WorkFailures) -> String {
     let failures = nodes.iter().map(|name| (format!("id of {name}"), failures.clone())).collect();
-    let health = assess_with_failures(facts, &BTreeMap::new(), &BTreeMap::new(), &failures);
+    let health = assess_with_details(facts, &NodeDetails { failures, ..NodeDetails::default() });
     assert!(health.nodes.iter().filter_map(|node| node.report.as_ref()).all(|report| !report.disk_hangs));
     let causes = health.conditions.iter().map(|it| format!(" [{}: {}]", it.kind.name(), it.cause));
     format!("{:?}, {}: {}{}", health.verdict, health.nodes[0].status, health.summary, causes.collect::<String>())

@@ -92,6 +92,9 @@ pub struct NextFailure {
 pub struct Condition {
     /// The condition's type.
     pub kind: ConditionKind,
+    /// Which problem with credentials a condition of the kind `other` is, such as `certificate_expiry`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
     /// Whether it affects the verdict.
     pub severity: Severity,
     /// The node that it concerns; absent if it concerns the ring.
@@ -261,7 +264,7 @@ pub struct NodeHealth {
     /// The node's clock, compared with the observer's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<ClockDocument>,
-    /// Absent if it is not reachable, or runs a release before 0.3.0.
+    /// Absent if it is not reachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<NodeReport>,
 }

@@ -138,7 +138,7 @@ pub struct LoadPoint {
     pub at_micros: u64,
     /// Gets, also those in batches, and listings.
     pub reads: u64,
-    /// Puts, deletes and renewals, also those in batches. Before release 0.3.0 a batch counted as one write.
+    /// Puts, deletes and renewals, also those in batches.
     pub writes: u64,
     /// Reads and writes that failed with a 5xx status.
     pub failed: u64,

@@ -385,7 +385,3 @@ fn classify_impossible_read(read: &RegisterStep, operations: &[&Operation]) -> V
         _ => ViolationKind::ReadBeforeWritten,
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{CheckFailure as Failure, HistoryStatistics as Statistics, ViolationKind as Reason};

@@ -283,10 +283,6 @@ impl<F> OrderSearch<'_, F> {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{CallSpan as Call, OrderVerdict as Verdict};
-
 #[cfg(test)]
 mod tests {
     use super::*;

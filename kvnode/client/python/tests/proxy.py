@@ -24,8 +24,8 @@ class Exchange:
     then: Callable[[], object] = lambda: None
     # Replaces the response; 0 closes the connection without one.
     status: int | None = None
-    # Seconds to add to the `Kv-Time` of the response. None removes it, as if the node ran release 0.3.0.
-    time_shift: int | None = 0
+    # Seconds to add to the `Kv-Time` of the response.
+    time_shift: int = 0
 
 
 Rule = Callable[[Exchange], object]
@@ -91,8 +91,7 @@ class _Handler(BaseHTTPRequestHandler):
                     self.send_header("Kv-Replica", proxy.replica.removeprefix("https://"))
                 for name, value in response.getheaders():
                     if name.lower() == "kv-time":
-                        if exchange.time_shift is not None:
-                            self.send_header(name, str(int(value) + exchange.time_shift))
+                        self.send_header(name, str(int(value) + exchange.time_shift))
                     elif name.lower() != "transfer-encoding":
                         self.send_header(name, value)
                 self.end_headers()

@@ -69,16 +69,16 @@ def test_the_selection_matches_kvctl(home: Path, case: str) -> None:
         assert config.token == "token-" + os.path.basename(expected["token_file"])
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
 def test_files_from_windows_are_read(home: Path, encoding: str) -> None:
     for path in (home / "one", home / "ca.pem", home / ".local/share/kvctl/contexts.json"):
-        path.write_text(path.read_text(), encoding, newline="\r\n")
+        path.write_text("\ufeff" + path.read_text(), encoding, newline="\r\n")
     config = resolve({"HOME": str(home)})
     assert config.token == "token-one" and "token-one" not in repr(config)
 
 
 @pytest.mark.parametrize("name", ["one", "ca.pem", ".local/share/kvctl/contexts.json"])
-@pytest.mark.parametrize("content", [b"", b"\xff\xff\xff", b"[1, 2]"])
+@pytest.mark.parametrize("content", [b"", b"\xff\xff\xff", b"[1, 2]", "token".encode("utf-16-le")])
 def test_a_broken_file_is_a_config_error(home: Path, name: str, content: bytes) -> None:
     (home / name).write_bytes(content)
     with pytest.raises(kvstore.ConfigError):

@@ -7,7 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 import kvstore
 import pytest
 from conftest import Connect
-from kvstore._keys import version_of_etag
 from nodes import Cluster
 from proxy import Exchange, Proxy, block, lose
 
@@ -41,11 +40,6 @@ def test_versions_increase_and_conditions_hold(kv: kvstore.Client, key: str) -> 
     kv.delete(key)
     assert kv.get(key) is None and kv.renew(key, 60) is None
     assert first.version < second.version < renewed.version < kv.put(key, "").version
-
-
-def test_versions_are_the_same_if_a_node_sends_none(kv: kvstore.Client, key: str) -> None:
-    for written in (kv.put(key, "plain"), kv.put(key, "conditional", if_match="*"), kv.put(key, "", keep_ttl=True)):
-        assert version_of_etag(written.etag) == written.version
 
 
 def test_any_bytes_are_a_key(kv: kvstore.Client, key: str) -> None:

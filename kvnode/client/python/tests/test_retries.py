@@ -12,7 +12,7 @@ from nodes import Cluster, eventually
 from proxy import Exchange, Proxy, Rule, block, lose
 
 
-def shift_time(seconds: int | None) -> Rule:
+def shift_time(seconds: int) -> Rule:
     return lambda exchange: setattr(exchange, "time_shift", seconds)
 
 
@@ -89,15 +89,6 @@ def test_lock_renewal_outlives_its_issue_time(connect: Connect, proxy: Proxy, ke
     kv = connect()
     with connect(proxy.endpoint).lock(key, ttl=3) as lock:
         eventually(lambda: not lock.held or ((entry := kv.get(key)) and entry.version > lock.token))
-
-
-def test_old_nodes_are_asked_for_the_time_once(connect: Connect, proxy: Proxy, key: str) -> None:
-    proxy.always = shift_time(None)
-    kv = connect(proxy.endpoint)
-    kv.put(key, "0", create=True)
-    assert kv.increment(key) == 1
-    assert [exchange.method for exchange in proxy.seen][-3:] == ["GET", "PUT", "POST"]
-    assert not any({"Kv-Issued", "Kv-Session"} & set(exchange.headers) for exchange in proxy.seen)
 
 
 def test_time_is_fetched_through_a_balancer_for_keys_only(connect: Connect, proxy: Proxy, key: str) -> None:

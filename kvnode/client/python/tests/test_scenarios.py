@@ -229,7 +229,7 @@ def test_waiters_are_served_in_order_with_linear_work(
     start: Start, proxy: Proxy, other: kvstore.Client, key: str
 ) -> None:
     agent, waiters = start(proxy), 12
-    # The holder knows nothing of queues, like one of release 0.3.0.
+    # The holder knows nothing of queues.
     other.put(key, "holder", create=True)
     script = f'"$0" kv put {key}-log -- "$("$0" kv get {key}-log)3 "'
     for number in range(1, waiters + 1):

@@ -75,10 +75,6 @@ pub fn ahead_of_expiry(clock: ClockReading, others: &[ClockReading]) -> Option<i
     Some(clock.ahead.saturating_sub(expiry_clock_ahead))
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ClockReading as Reading, offset_if_wrong as error_of};
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

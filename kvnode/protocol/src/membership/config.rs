@@ -137,10 +137,6 @@ fn is_in_range(value: Duration, least: Duration, most: Duration) -> bool {
     (least..=most).contains(&value)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{MembershipConfig as Config, ProtocolFeatures as Mechanisms, SettingOutOfRange as OutOfRange};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -133,13 +133,6 @@ impl StoreLineage {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    IdClaimVerdict as Verdict, OtherProcess as Other, PastProcess as Past, ProcessIdentity as Process,
-    ProcessLiveness as Sign, StoreLineage as Lineage,
-};
-
 #[cfg(test)]
 #[path = "duplicate_id_tests.rs"]
 mod tests;

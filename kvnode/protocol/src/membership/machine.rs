@@ -381,7 +381,3 @@ impl Membership {
         }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{MembershipCounters as Counters, MembershipInit as Start};

@@ -141,10 +141,6 @@ pub struct KnownMember {
     pub since: MonotonicTime,
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{KnownMember as Known, MemberAddresses as Addresses, MemberFacts as Facts};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -163,7 +163,3 @@ pub enum MemberStatus {
         incarnation: Incarnation,
     },
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{MemberStatus as Standing, MemberUpdate as Update, PacketBody as Body, StateExchange as Exchange};

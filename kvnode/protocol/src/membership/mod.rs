@@ -18,7 +18,6 @@ mod health;
 mod merge;
 mod suspicion;
 
-#[doc(hidden)]
 pub mod clock_vote;
 pub mod clocks;
 pub mod config;
@@ -122,7 +121,6 @@ pub enum MembershipInput {
     /// Announces a graceful departure, so that peers mark this node as left instead of dead.
     Leave,
     /// Replaces this node's addresses. Peers accept the new ones once they have declared the old ones dead.
-    #[doc(hidden)]
     SetAddresses(member::MemberAddresses),
 }
 
@@ -219,10 +217,3 @@ pub enum MembershipEvent {
     /// The roster is full of live members; a new one was ignored.
     RosterFull,
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ContactAddress as Contact, MembershipEvent as Event, MembershipInput as Input, MembershipOutput as Output,
-    SavedGossipState as Remembered, duplicate_id as succession,
-};

@@ -196,7 +196,3 @@ fn prune_disconnected(processes: &mut Vec<TrackedProcess>) {
         tracked.connections > 0 || (tracked.serving_order.is_some() && tracked.serving_order == last)
     });
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ProcessRegistry as Registry;

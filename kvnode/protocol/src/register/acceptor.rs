@@ -248,7 +248,6 @@ impl Acceptor {
     ///
     /// A proposal above the record may have been outbid by votes that the other replicas are about to drop, and the next
     /// proposer would then complete it. An open promise keeps an expired value from being erased.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs_settling(&self, record: Version, epoch: EpochNumber, now_micros: u64) -> bool {
         let is_unfinished = |it: &AcceptedProposal| it.ballot.epoch < epoch && it.proposal.stamp > record.stamp;
@@ -281,10 +280,3 @@ impl Acceptor {
         }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AcceptedProposal as Accepted, MAX_PINNED_OUTCOMES as PINNED, RETAINED_OUTCOMES as REMEMBERED,
-    RecordedOutcome as Decided,
-};

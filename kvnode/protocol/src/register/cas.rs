@@ -78,10 +78,8 @@ pub struct CasWrite {
     pub condition: CasCondition,
     pub content: Content,
     /// `None` if the write is never retried, or came through an older release.
-    #[doc(hidden)]
     pub issued: Option<IssueTime>,
     /// The session whose entry in the history takes the result. Without one, the write gets an entry of its own.
-    #[doc(hidden)]
     pub session: Option<UpdateId>,
 }
 
@@ -562,7 +560,6 @@ impl Cas {
     }
 
     /// Raises the round of the next ballot to the wall clock, from which other proposers take theirs.
-    #[doc(hidden)]
     pub fn raise_round(&mut self, wall_micros: u64) {
         self.ballot.round = self.ballot.round.max(wall_micros);
     }
@@ -596,13 +593,6 @@ fn next_stamp_in_epoch(base: Stamp, epoch: EpochNumber) -> Stamp {
     let with_next_writer = next_stamp(Stamp { rmw: u32::MAX, ..base });
     Stamp { rmw: first_rmw, ..with_next_writer }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    CasCondition as Condition, CasOutcome as Outcome, CasStep as Step, CasWrite as Change, KeptBallot as Kept,
-    PriorAttempt as Earlier,
-};
 
 #[cfg(test)]
 mod tests;

@@ -150,6 +150,5 @@ fn are_far_apart(first: Option<u32>, second: Option<u32>) -> bool {
 impl UpdateResult {
     /// The verdict for a request whose idempotency key belongs to a different one. Release 0.4.0 reports it as an
     /// unknown outcome.
-    #[doc(hidden)]
     pub const KEY_REUSED: Self = Self { number: -1, ..Self::of(UpdateStatus::Forgotten, Stamp::ZERO) };
 }

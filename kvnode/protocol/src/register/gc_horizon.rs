@@ -65,11 +65,6 @@ impl GcHorizon {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::GcHorizon as Floor;
-
-#[doc(hidden)]
 impl GcHorizon {
     pub fn below_new(self) -> Stamp {
         self.new_stamp_lower_bound()

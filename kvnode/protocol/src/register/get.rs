@@ -93,7 +93,6 @@ impl QuorumRead {
     }
 
     /// Avoids writing back the tombstones that GC is dropping. The caller must repeat `Hedge` while a replica is silent.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_gc_horizon(self, gc_horizon: GcHorizon) -> Self {
         Self { gc_horizon, ..self }
@@ -345,10 +344,6 @@ impl QuorumRead {
         next.is_some()
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{QuorumRead as Get, ReadProgress as Progress};
 
 #[cfg(test)]
 mod tests {

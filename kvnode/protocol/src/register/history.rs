@@ -50,7 +50,6 @@ pub struct HistoryEntry {
     /// The issue time of the request, or else the time of its proposal, in seconds since 1970.
     pub seconds: u32,
     pub verdict: UpdateResult,
-    #[doc(hidden)]
     pub digest: RequestDigest,
 }
 
@@ -64,7 +63,6 @@ pub struct EvictedResults {
     /// The evicted history entries, oldest first.
     pub entries: Vec<HistoryEntry>,
     /// The highest issue time of the entries before `covers`; `None` from release 0.3.0.
-    #[doc(hidden)]
     pub mark: Option<u32>,
 }
 
@@ -439,12 +437,6 @@ fn put_stamp(out: &mut impl BufMut, stamp: Stamp) {
 fn decode_stamp(bytes: &mut &[u8]) -> Option<Stamp> {
     Some(Stamp { time: bytes.try_get_u64().ok()?, writer: bytes.try_get_u64().ok()?, rmw: bytes.try_get_u32().ok()? })
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    EvictedResults as News, HistoryEntry as Entry, MAX_HISTORY_ENTRIES as KEPT, RETRY_WINDOW_SECONDS as WINDOW_SECONDS,
-};
 
 #[cfg(test)]
 mod tests {

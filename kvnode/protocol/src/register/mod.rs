@@ -10,9 +10,7 @@
 
 pub mod acceptor;
 pub mod cas;
-#[doc(hidden)]
 pub mod deciding_vote;
-#[doc(hidden)]
 pub mod fingerprint;
 pub mod gc_horizon;
 pub mod get;
@@ -20,7 +18,6 @@ pub mod history;
 pub mod put;
 pub mod replicas;
 pub mod result_cache;
-#[doc(hidden)]
 pub mod retries;
 #[cfg(test)]
 mod tests;
@@ -54,7 +51,6 @@ pub enum ReplicaRequest {
     Accept { partition: PartitionId, key: Key, ballot: Ballot, proposal: Proposal },
     /// Like `Accept`, from a proposer whose own vote is durable and forms a majority with this one. A replica that
     /// grants it stores the proposal's record too, and replies [`ReplicaReply::Written`].
-    #[doc(hidden)]
     Decide { partition: PartitionId, key: Key, ballot: Ballot, proposal: Proposal },
 }
 
@@ -73,7 +69,6 @@ impl ReplicaRequest {
     }
 
     /// Returns the key and the stamp that are durable if the reply is [`ReplicaReply::Written`].
-    #[doc(hidden)]
     #[must_use]
     pub fn written(&self) -> Option<(&Key, Stamp)> {
         match self {
@@ -144,10 +139,3 @@ impl ReplicaRefusal {
         }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ReplicaRefusal as Refusal, ReplicaReply as Reply, ReplicaRequest as Request, gc_horizon as floor,
-    result_cache as recall,
-};

@@ -106,7 +106,6 @@ impl QuorumWrite {
 
     /// Starts a write with [`Consistency::One`] on a node that is not a replica. Its clock has not seen the key's
     /// earlier stamps, so it first asks one replica for the version.
-    #[doc(hidden)]
     pub fn start_after_one_version(asked: Participants<'_>, zones: &[u8], out: &mut Vec<SendRequest>) -> Self {
         // `of_chosen` builds a write that has sent nothing. It is then set back to round 1.
         let mut put = Self::of_chosen(asked, zones, Consistency::One);
@@ -333,10 +332,6 @@ impl QuorumWrite {
 fn count_distinct(zones: &[u8]) -> usize {
     zones.iter().enumerate().filter(|(position, zone)| !zones[..*position].contains(zone)).count()
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{QuorumWrite as Put, WriteProgress as Progress};
 
 #[cfg(test)]
 mod tests {

@@ -285,11 +285,3 @@ impl QuorumTracker {
         QuorumFailure { kind: QuorumFailureKind::Deadline, may_be_applied, required, received: self.answers() }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    MAX_PARTICIPANTS as MAX_ASKED, MovingReplica as Moving, Participants as Asked, QuorumEvent as Event,
-    QuorumFailure as Failure, QuorumFailureKind as Kind, QuorumTracker as Replicas, ReplicaRequestKind as Ask,
-    SendRequest as Send,
-};

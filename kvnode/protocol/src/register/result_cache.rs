@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _};
 
-#[doc(hidden)]
 pub use self::dropped::DroppedResults;
 use self::dropped::DroppedSlots;
 use super::acceptor::Proposal;
@@ -54,10 +53,8 @@ pub struct CachedResults {
     /// The entries found for the requested slots.
     pub entries: Vec<HistoryEntry>,
     /// For the start of each covered range: its number, and the highest issue time up to that number.
-    #[doc(hidden)]
     pub marks: Vec<(u64, u32)>,
     /// Further ranges, which are covered for only some of the requested slots. They are not sent to peers.
-    #[doc(hidden)]
     pub dropped: DroppedResults,
 }
 
@@ -267,7 +264,6 @@ impl RecentResults {
     }
 
     /// Returns the serials that this cache covers of the key with this proposal.
-    #[doc(hidden)]
     #[must_use]
     pub fn coverage(&self, proposal: &Proposal) -> CachedResults {
         let Some(lineage) = lineage_of(proposal) else { return CachedResults::default() };
@@ -275,7 +271,6 @@ impl RecentResults {
     }
 
     /// Returns the cached results of the key with this proposal, for a node that becomes its replica.
-    #[doc(hidden)]
     #[must_use]
     pub fn export(&self, proposal: &Proposal, now: Duration) -> Vec<EvictedResults> {
         let lineage = UpdateHistory::from_proposal(proposal, 0).lineage;
@@ -289,7 +284,6 @@ impl RecentResults {
     /// generation  ranges 8, each: lineage 8 | from 8 | to 8 | mark 4, all ones if unknown
     ///             | entries 8, each: lineage 8 | entry 74
     /// ```
-    #[doc(hidden)]
     #[must_use]
     pub fn encode(&self, now: Duration) -> Vec<u8> {
         let mut out = Vec::new();
@@ -313,7 +307,6 @@ impl RecentResults {
     }
 
     /// Decodes a saved cache, whose generations count as created at time zero. Returns `None` if it is malformed.
-    #[doc(hidden)]
     #[must_use]
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         let mut generations = VecDeque::new();
@@ -342,10 +335,6 @@ impl RecentResults {
         Some(Self { generations, dropped: DroppedSlots::default() })
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{CachedResults as Recalled, RecentResults as Memory, ResultQuery as Sought};
 
 #[cfg(test)]
 mod tests {

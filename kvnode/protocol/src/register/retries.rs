@@ -188,7 +188,6 @@ pub(super) fn max_collected_issue_time(floor: GcHorizon, confirmed_now: Option<u
 impl UpdateResult {
     /// The verdict for a request without an issue time, if recent results of its key are in no cache. The client is not
     /// at fault. Release 0.6.0 reports it like any unknown outcome.
-    #[doc(hidden)]
     pub const RESULTS_MISSING: Self = Self { number: -2, ..Self::of(UpdateStatus::Forgotten, Stamp::ZERO) };
 
     /// Returns the verdict for a request that was issued at or below the mark, and that this proposer never proposed.
@@ -197,7 +196,6 @@ impl UpdateResult {
     }
 
     /// Returns the issue time from which the request would have been new, if only its time kept it from being proposed.
-    #[doc(hidden)]
     #[must_use]
     pub fn new_from(&self) -> Option<u32> {
         u32::try_from(self.number).ok().filter(|seconds| self.ending == UpdateStatus::Forgotten && *seconds > 0)

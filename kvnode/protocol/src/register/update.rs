@@ -32,7 +32,6 @@ pub enum UpdateEffect {
     /// Replaces the value and keeps its expiry time.
     Replace(Value),
     /// Puts a value with its own expiry time, or deletes the key.
-    #[doc(hidden)]
     Write(Content),
 }
 
@@ -42,7 +41,6 @@ pub struct AtomicUpdate {
     /// The idempotency key.
     pub name: Option<UpdateId>,
     /// `None` if the update has no name, or came through an older release.
-    #[doc(hidden)]
     pub issued: Option<IssueTime>,
     pub condition: Option<CasCondition>,
     pub effect: UpdateEffect,
@@ -170,13 +168,6 @@ impl BatchKeyState {
 fn parse_counter(value: &Value) -> Option<i64> {
     std::str::from_utf8(value.bytes.trim_ascii()).ok()?.parse().ok()
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AtomicUpdate as Update, MAX_BATCH_UPDATES as MAX_BATCH, UpdateEffect as Effect, UpdateId as Name,
-    UpdateResult as Verdict, UpdateStatus as Ending,
-};
 
 #[cfg(test)]
 mod tests {

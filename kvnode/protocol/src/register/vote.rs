@@ -106,7 +106,6 @@ impl Vote {
     }
 
     /// Whether all promises reported the same version. A granted prepare is then also a quorum read of that version.
-    #[doc(hidden)]
     #[must_use]
     pub fn versions_agree(&self) -> bool {
         !self.versions_differ
@@ -184,10 +183,6 @@ impl Vote {
         progress
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{MajorityReply as Granted, VoteProgress as Progress};
 
 #[cfg(test)]
 mod tests {

@@ -332,7 +332,3 @@ impl SplitMix64 {
         order
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{AssignmentTable as Table, PreviousAssignment as Previous};

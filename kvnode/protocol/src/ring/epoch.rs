@@ -360,10 +360,3 @@ impl fmt::Debug for RingEpoch {
         write!(f, "RingEpoch({} of {}, {:?})", self.number(), self.cluster(), self.hash)
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    EpochChange as Change, EpochKind as Kind, EpochProblem as Problem, FirstEpochError as FirstError,
-    NodeAddress as Address, ReplicaMove as Move, UncheckedEpoch as Draft, min_voting_replicas as voting_copies_needed,
-};

@@ -78,11 +78,3 @@ pub enum FirstEpochReply {
     /// The value is not a first epoch, or does not include this node's current id.
     Unfit,
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AcceptedEpoch as Accepted, FirstEpochAcceptor as Acceptor, FirstEpochAcceptorState as Durable,
-    FirstEpochFailure as Failure, FirstEpochProposer as Proposer, FirstEpochReply as Reply,
-    FirstEpochRequest as Request, FirstEpochStep as Step,
-};

@@ -24,7 +24,3 @@ pub mod samples;
 pub mod tombstone_gc;
 
 pub use encoding::DecodeError;
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{first_epoch as commit, next_epoch as succession, tombstone_gc as forgetting};

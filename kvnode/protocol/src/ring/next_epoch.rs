@@ -102,11 +102,3 @@ pub enum NextEpochReply {
     /// The node is behind or not a voter, or the proposed epoch is not a valid successor.
     Unfit,
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AcceptedEpoch as Accepted, NextEpochAcceptor as Acceptor, NextEpochAcceptorState as Durable,
-    NextEpochFailure as Failure, NextEpochProposer as Proposer, NextEpochReply as Reply, NextEpochRequest as Request,
-    NextEpochStep as Step,
-};

@@ -67,7 +67,3 @@ impl<Durable, Reply> AcceptorDecision<Durable, Reply> {
         Self { persist: None, adopt: Some(Arc::clone(epoch)), reply }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{AcceptedEpoch as Accepted, AcceptorDecision as Decision};

@@ -231,9 +231,5 @@ fn find_critical_zone<'a>(nodes: &'a [RingNode], table: &AssignmentTable) -> Opt
     })
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{RebalanceNodeChanges as Options, RebalancePlan as Plan, abort as hold, complete_moves_to as arrived};
-
 #[cfg(test)]
 mod tests;

@@ -180,9 +180,3 @@ impl PartitionMerge {
         self.sources.iter().filter(|(_, done)| *done).count() >= self.required
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    PartitionMerge as Merge, RebuildProgress as Progress, check_fence as admits, partitions_to_clear as begin_to_arrive,
-};

@@ -71,10 +71,6 @@ pub fn force(
     Ok(ForcedRecovery { epoch, at_risk, without_copy })
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ForcedRecovery as Recovery, ForcedRecoveryError as Refused};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -216,9 +216,5 @@ pub(super) fn reindex_table(table: &AssignmentTable, order: &[NodeId], nodes: &[
     AssignmentTable::from_cells(table.replicas(), cells).unwrap_or_else(|| table.clone())
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{EpochAuthor as Author, EpochChangeError as Refused, is_valid_successor as follows};
-
 #[cfg(test)]
 mod tests;

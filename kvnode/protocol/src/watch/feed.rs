@@ -65,7 +65,6 @@ pub struct FeedPage {
     /// False if there is a gap between the requested position and the first entry.
     pub continues: bool,
     /// The number of entries in the run that the poll's filter left out.
-    #[doc(hidden)]
     pub skipped: u16,
 }
 
@@ -164,7 +163,6 @@ impl ChangeFeed {
     }
 
     /// Returns the page that starts at `since`, with only the entries that pass the filter, if there is one.
-    #[doc(hidden)]
     #[must_use]
     pub fn filtered_page(&self, since: FeedStart, filter: Option<&KeyFilter>) -> FeedPage {
         let end = self.end();
@@ -230,12 +228,6 @@ fn select_entries<'a>(
 fn entry_bytes(key: &Key) -> usize {
     ENTRY_OVERHEAD_BYTES + key.as_bytes().len()
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    ChangeFeed as Feed, FeedPage as Page, FeedStart as Since, FeedTail as Remains, MAX_PAGE_ENTRIES as PAGE_HINTS,
-};
 
 #[cfg(test)]
 mod tests {

@@ -42,7 +42,6 @@ pub struct FeedFollower {
 }
 
 /// The choice of feeds and filters.
-#[doc(hidden)]
 impl FeedFollower {
     /// Adds a watcher's scope, which no later page skips. Returns true if it is new, so that other polls may be due.
     pub fn add_scope(&mut self, scope: &WatchScope) -> bool {
@@ -144,7 +143,6 @@ impl FeedFollower {
     }
 
     /// Returns the number of the last started poll.
-    #[doc(hidden)]
     #[must_use]
     pub fn last_poll(&self) -> u64 {
         self.keys.last_poll_number
@@ -152,7 +150,6 @@ impl FeedFollower {
 
     /// Schedules reads of the watched keys in a polled page, and advances the node's feed position. `confirmed` marks
     /// the entries that were still the node's current versions, which can save those reads.
-    #[doc(hidden)]
     pub fn confirmed_page(
         &mut self,
         &Poll { node, since: requested, number, .. }: &Poll,
@@ -197,14 +194,12 @@ impl FeedFollower {
     }
 
     /// Returns the stamp with which the supplier's unexpired record is a valid result of a read that just started.
-    #[doc(hidden)]
     #[must_use]
     pub fn confirmed_stamp(&self, read: &KeyRead, required: Required) -> Option<Stamp> {
         self.keys.confirmed_stamp(&read.key, required, self.sources.ring()?)
     }
 
     /// Whether a newer change of its key, or a change of another key, waits for this read of all replicas to end.
-    #[doc(hidden)]
     #[must_use]
     pub fn delays_changes(&self, read: &KeyRead) -> bool {
         self.keys.delays_changes(read)
@@ -234,7 +229,6 @@ impl FeedFollower {
     }
 
     /// Whether a read of the key is scheduled or in flight.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_pending(&self, key: &Key) -> bool {
         self.keys.is_pending(key)
@@ -266,7 +260,6 @@ impl FeedFollower {
     }
 
     /// Like [`FeedFollower::track_expiry`]. The stamp lets a later write of the key cancel the read.
-    #[doc(hidden)]
     pub fn track_value(&mut self, key: &Key, expiry: TrackedExpiry) {
         // Time goes back when a node stops trusting its clock, so a watcher can get a value whose expiry was reported.
         self.keys.forget_expiry(key);
@@ -274,7 +267,6 @@ impl FeedFollower {
     }
 
     /// Returns the expiry for which a key is being read. Replicas may have erased that value, or even its tombstone.
-    #[doc(hidden)]
     #[must_use]
     pub fn passed_expiry(&self, key: &Key) -> Option<TrackedExpiry> {
         self.expiries.passed(key)
@@ -314,11 +306,6 @@ impl FeedFollower {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{FeedFollower as Follower, MAX_TRACKED_EXPIRIES as MAX_ENDS};
-
-#[doc(hidden)]
 impl FeedFollower {
     pub fn ends(&mut self, key: &Key, at: u64) {
         self.track_expiry(key, at);

@@ -345,10 +345,6 @@ impl KeyReadQueue {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{KeyRead as Read, KeyReadOutcome as Settled, KeyReadQueue as Keys};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,21 +12,15 @@
 //! A watcher receives the latest value of each key at least once, and never an older value after a newer one. The
 //! module does no I/O and treats values as opaque.
 
-#[doc(hidden)]
 pub mod confirmation;
-#[doc(hidden)]
 pub mod expiries;
 pub mod feed;
-#[doc(hidden)]
 pub mod filter;
 pub mod follower;
 pub mod keys;
-#[doc(hidden)]
 pub mod polls;
 pub mod resume;
-#[doc(hidden)]
 pub mod scopes;
-#[doc(hidden)]
 pub mod single_key;
 pub mod sources;
 pub mod viewer;
@@ -85,16 +79,8 @@ impl WatchCursor {
     pub const NOWHERE: Self = Self { epoch: EpochNumber(0), ended_by: 0, positions: Vec::new() };
 
     /// False for [`WatchCursor::NOWHERE`], and for the cursor of a watch of one key, which holds a version instead.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_feed_positions(&self) -> bool {
         self.epoch != EpochNumber(0)
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    FeedEntry as Hint, FeedPosition as Position, MAX_WRITE_IN_FLIGHT as SETTLED_AFTER, ObservedVersion as Seen,
-    WatchCursor as Cursor,
-};

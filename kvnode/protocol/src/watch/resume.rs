@@ -124,7 +124,6 @@ impl CursorResume {
     }
 
     /// Whether the feeds that were read so far reveal every acknowledged write.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_covered(&self) -> bool {
         let is_complete =
@@ -159,10 +158,6 @@ impl CursorResume {
         Some(MissedChanges { keys: self.keys, nodes: unread_feeds })
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{CursorResume as Resume, MissedChanges as Missed};
 
 #[cfg(test)]
 mod tests {

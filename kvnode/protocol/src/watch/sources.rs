@@ -101,7 +101,6 @@ impl FeedSources {
     }
 
     /// Returns a number that grows whenever the node's feed starts, fails, returns or has a gap.
-    #[doc(hidden)]
     #[must_use]
     pub fn last_transition_of(&self, node: NodeId) -> u64 {
         self.nodes.get(&node).map_or(0, |source| source.last_transition)
@@ -158,7 +157,6 @@ impl FeedSources {
     /// This has no effect once other watchers rely on the feeds, because they may need entries from before the cursor.
     /// A cursor names processes and not nodes, so its unknown positions are assigned in node order. A wrong assignment
     /// is safe, because a node reports a gap for a position that is not its own.
-    #[doc(hidden)]
     pub fn assume_positions(&mut self, cursor: &WatchCursor, now: MonotonicTime) {
         let is_cursor_of_current_epoch = self.ring.as_ref().is_some_and(|ring| ring.number() == cursor.epoch);
         if self.has_dependent_watchers || !is_cursor_of_current_epoch {
@@ -183,14 +181,12 @@ impl FeedSources {
     }
 
     /// Whether the node's last poll succeeded.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_heard(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(FeedSource::is_heard)
     }
 
     /// Whether the first poll of some node has neither succeeded nor failed.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaits_first_poll(&self) -> bool {
         self.nodes().any(|node| self.is_untried(node))
@@ -327,10 +323,6 @@ pub(super) fn is_partition_covered(
 ) -> bool {
     ring.copies_among(partition, reported) + Consistency::Quorum.required(ring.replica_count()) > ring.replica_count()
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{FeedSources as Sources, UNREACHABLE_GRACE as PATIENCE, uncovered_partition as hidden_in};
 
 #[cfg(test)]
 mod tests {

@@ -383,10 +383,6 @@ fn entry_bytes(key: &Key) -> usize {
     ENTRY_BYTES + key.as_bytes().len()
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{MAX_QUEUED_KEYS as MAX_QUEUED, ViewerChange as Reported, ViewerStep as Step};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,6 @@
 //!
 //! There is no `time`, because the daemon sleeps only through `runtime::clock`.
 
-#[doc(hidden)]
 pub use tokio::select as real_select;
 pub use tokio::{io, join, sync};
 

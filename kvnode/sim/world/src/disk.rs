@@ -64,14 +64,12 @@ pub enum Fault {
 impl Fault {
     /// Whether this fault leaves less free space than the default floor.
     #[must_use]
-    #[doc(hidden)]
     pub fn is_below_floor(self) -> bool {
         matches!(self, Self::Low | Self::NearlyFull | Self::Filled | Self::Full)
     }
 }
 
 /// The size of every disk.
-#[doc(hidden)]
 pub const DISK_BYTES: u64 = 64 << 30;
 
 #[derive(Default)]
@@ -216,7 +214,6 @@ pub fn set_fault(host: Host, fault: Fault) {
 }
 
 /// Sets the path of the file in which the host's node reserves space.
-#[doc(hidden)]
 pub fn set_reserve_file(host: Host, path: PathBuf) {
     with_disk(host, |disk| disk.reserve = path);
 }
@@ -227,7 +224,6 @@ fn reserve_bytes(host: Host) -> u64 {
 
 /// The free space of a host's disk.
 #[must_use]
-#[doc(hidden)]
 pub fn free_bytes(host: Host) -> u64 {
     match fault(host) {
         Fault::Full => 0,
@@ -240,7 +236,6 @@ pub fn free_bytes(host: Host) -> u64 {
 }
 
 /// Like [`allocate`], for a write to the log.
-#[doc(hidden)]
 pub fn append(host: Host, new_bytes: u64) -> io::Result<()> {
     if fault(host) == Fault::OutOfInodes {
         return Err(ErrorKind::StorageFull.into());
@@ -250,7 +245,6 @@ pub fn append(host: Host, new_bytes: u64) -> io::Result<()> {
 }
 
 /// Like [`check_sync`], for the log.
-#[doc(hidden)]
 pub fn sync_log(host: Host) -> io::Result<()> {
     with_disk(host, |disk| disk.has_unsynced_log = false);
     check_sync(host)
@@ -265,7 +259,6 @@ pub(crate) fn is_thread_blocked(host: Host, is_reader: bool) -> bool {
 
 /// The fault under which the last entry of the log was written.
 #[must_use]
-#[doc(hidden)]
 pub fn fault_at_append(host: Host) -> Fault {
     with_disk(host, |disk| disk.fault_at_append)
 }
@@ -297,7 +290,6 @@ pub fn check_write(host: Host) -> io::Result<()> {
 }
 
 /// Allocates space for a write. Fails if the host cannot write now.
-#[doc(hidden)]
 pub fn allocate(host: Host, bytes: u64) -> io::Result<()> {
     match fault(host) {
         _ if host.is_dying() => Err(io::Error::other("the process was killed")),

@@ -212,7 +212,3 @@ fn forbidden(needed: Role, held: Role) -> ApiError {
     ApiError::new(FORBIDDEN, format!("this needs the role {needed}, the token has the role {held}"))
         .with_header(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::AccessPolicy as Access;

@@ -149,7 +149,7 @@ pub(super) async fn watch<S: NodeService>(
         );
         return Err(ApiError::new(OVERLOADED, detail).with_hint("open another connection, or watch a common prefix"));
     };
-    let notices = api.node.watch_as(query, Arc::clone(ticket.account())).await.map_err(|error| match error {
+    let notices = api.node.watch(query, Arc::clone(ticket.account())).await.map_err(|error| match error {
         WatchError::TooMany => api.shared.shed(ticket.account(), AdmissionRefusal::Watchers),
         error => watch_error(&error),
     })?;

@@ -4,7 +4,6 @@
 //! data. A request shows them only if it names them, or asks for the history. Reads and writes of one key are not
 //! affected. The node that receives the request filters, so its replicas may run any release.
 
-use http::header::USER_AGENT;
 use http::request::Parts;
 use kvnode_api::headers::KV_HISTORY;
 use kvnode_api::terraform::{KEY_PREFIX, split_version_key};
@@ -71,7 +70,7 @@ impl KeyVisibility {
             Some(b"true") => true,
             Some(b"false") => false,
             Some(_) => return Err(ApiError::new(INVALID_HEADER, "kv-history must be true or false")),
-            None => released_kvctl_needs_history(parts, &parameters),
+            None => is_backup(&parameters),
         };
         Ok(Self { bounds, has_history })
     }
@@ -90,16 +89,7 @@ impl KeyVisibility {
     }
 }
 
-/// Whether a listing comes from the backup or tfstate commands of kvctl 0.4.0 or older, which need the saved Terraform
-/// versions. They cannot send `Kv-History`, so they are recognized by the exact requests that they make.
-fn released_kvctl_needs_history(parts: &Parts, parameters: &[(&str, &str)]) -> bool {
-    let is_backup = parameters.contains(&("form", "records")) && parameters.iter().any(|(name, _)| *name == "limit");
-    let is_tfstate = match parameters {
-        [("prefix", prefix), ("limit", "1000")] | [("prefix", prefix), ("limit", "1000"), ("cursor", _)] => {
-            // Unlike most HTTP clients, those releases send no `User-Agent`.
-            prefix.starts_with(KEY_PREFIX) && !parts.headers.contains_key(USER_AGENT)
-        }
-        _ => false,
-    };
-    is_backup || is_tfstate
+/// Whether a listing pages through whole records, as a backup does. It needs the saved Terraform versions.
+fn is_backup(parameters: &[(&str, &str)]) -> bool {
+    parameters.contains(&("form", "records")) && parameters.iter().any(|(name, _)| *name == "limit")
 }

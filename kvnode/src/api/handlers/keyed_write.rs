@@ -1,7 +1,8 @@
 //! Applies a put or a delete that has an `Idempotency-Key` and no condition.
 //!
 //! Replicas recognize a retry only if the write goes through consensus. It is therefore sent as an atomic update, like
-//! an increment. Release 0.5.0 used conditional writes instead, and its nodes may still be in the cluster.
+//! an increment. A node of release 0.8.0 makes conditional writes instead if a replica's store has failed, and a retry of
+//! such a write must continue them.
 
 use protocol::key::Key;
 use protocol::record::{Content, Value};
@@ -12,8 +13,8 @@ use super::state::Api;
 use crate::api::problem::ApiError;
 use crate::metrics::Operation;
 use crate::node::operation::{
-    CasCondition, ConditionalWrite, FailureKind, OperationId, OperationOptions, PutValue, UpdateEffect, UpdateId,
-    UpdateReceipt, UpdateStatus, UpdateWrite,
+    CasCondition, ConditionalWrite, OperationId, OperationOptions, PutValue, UpdateEffect, UpdateId, UpdateReceipt,
+    UpdateStatus, UpdateWrite,
 };
 use crate::node::service::NodeService;
 
@@ -25,28 +26,24 @@ pub(super) struct KeyedWrite {
 }
 
 impl KeyedWrite {
-    /// Applies the write as an update, and falls back to conditional writes where an older release is involved.
     pub(super) async fn apply<S: NodeService>(
         self,
         api: &Api<S>,
         key: Key,
         options: OperationOptions,
     ) -> Result<AppliedWrite, ApiError> {
-        match api.node.update(key.clone(), self.to_update(), options).await {
-            // The replica that proposes for the key runs an older release, which lacks this kind of update.
-            Err(failed) if failed.failure.kind == FailureKind::OldReplica => {}
-            Err(failed) => return Err(record_failure(api, self.operation(), &failed)),
-            // The update has no condition, so this is the replayed result of an earlier attempt that was made as a
-            // conditional write, the way of release 0.5.0. The retry must continue that way.
-            Ok(receipt) if receipt.verdict.ending == UpdateStatus::NotMet => {}
-            Ok(UpdateReceipt { verdict, wrote: receipt }) => {
-                let etag = outcome::update_etag_or_error(verdict, None)
-                    .map_err(|refused| refused.with_epoch(receipt.epoch.0))?;
-                return Ok(AppliedWrite { receipt, etag, expires_at: verdict.expires_at });
-            }
+        let updated = api.node.update(key.clone(), self.to_update(), options).await;
+        let UpdateReceipt { verdict, wrote: receipt } =
+            updated.map_err(|failed| record_failure(api, self.operation(), &failed))?;
+
+        // The update has no condition, so this is the replayed result of an earlier attempt's first conditional write.
+        if verdict.ending == UpdateStatus::NotMet {
+            return Box::pin(self.continue_conditional_writes(api, key, options)).await;
         }
 
-        Box::pin(self.apply_as_release_0_5(api, key, options)).await
+        let etag =
+            outcome::update_etag_or_error(verdict, None).map_err(|refused| refused.with_epoch(receipt.epoch.0))?;
+        Ok(AppliedWrite { receipt, etag, expires_at: verdict.expires_at })
     }
 
     fn operation(&self) -> Operation {
@@ -61,7 +58,7 @@ impl KeyedWrite {
             None => Content::Tombstone,
         };
         UpdateWrite {
-            // The id is used unchanged, as in release 0.5.0, so a retry is recognized whichever release receives it.
+            // The id is that of the first conditional write too, so a retry is recognized whichever way it was made.
             // The sequence 0 means that the client does not number its updates.
             name: self.id.map(|id| UpdateId { slot: id.0, sequence: 0 }),
             issued: self.issued,
@@ -71,12 +68,12 @@ impl KeyedWrite {
         }
     }
 
-    /// Applies the write as release 0.5.0 does, through conditional writes: it tries "if the key is present", then "if
-    /// it is absent", and so on, until a condition holds or a step fails at the deadline.
+    /// Applies the write through conditional writes: it tries "if the key is present", then "if it is absent", and so
+    /// on, until a condition holds or a step fails at the deadline.
     ///
     /// Each step's id is derived from the one before, and replicas replay the result of an id that they know. A retry
     /// through any node therefore repeats the same steps, and stops at the one that was applied.
-    async fn apply_as_release_0_5<S: NodeService>(
+    async fn continue_conditional_writes<S: NodeService>(
         self,
         api: &Api<S>,
         key: Key,

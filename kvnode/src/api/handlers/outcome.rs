@@ -53,7 +53,7 @@ pub(super) async fn write_if<S: NodeService>(
     options: OperationOptions,
 ) -> Result<ConditionalOutcome, ApiError> {
     let operation = if write.value.is_some() { Operation::Put } else { Operation::Delete };
-    let decided = api.node.write_if_until(key, write, options).await;
+    let decided = api.node.write_if(key, write, options).await;
     let (result, expires_at) = decided.map_err(|failed| record_failure(api, operation, &failed))?;
     match result {
         ConditionalResult::Wrote(receipt) => Ok(ConditionalOutcome::Applied(AppliedWrite::new(receipt, expires_at))),

@@ -19,7 +19,6 @@ use crate::api::types::times;
 /// An invalid query string. The request had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum QueryError {
-    /// Clients match `no parameter "NAME"` to recognise an older node.
     #[error("this request has no parameter {name:?}; accepted parameters: {}", format_accepted(accepted))]
     Unknown { name: String, accepted: &'static [&'static str] },
     #[error("the parameter {name:?} is given more than once")]

@@ -410,7 +410,3 @@ fn server_timing(took: Duration) -> HeaderValue {
     let micros = took.as_micros();
     header_value(format!("total;dur={}.{:03}", micros / 1000, micros % 1000))
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::HttpResponse as Answer;

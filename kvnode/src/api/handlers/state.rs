@@ -59,10 +59,14 @@ pub(in crate::api) struct ApiState {
 impl<S: NodeService> Api<S> {
     /// Creates the API. `run_id` is a random number that makes the ids of failed requests unique across restarts.
     #[must_use]
-    pub fn new(node: S, access: AccessPolicy, limits: Limits, metrics: Metrics, run_id: u32) -> Self {
-        let capacity = node.capacity().unwrap_or_else(|| {
-            NodeCapacity::new(limits.max_body_bytes.saturating_add(limits.max_answer_bytes), limits.max_operations)
-        });
+    pub fn new(
+        node: S,
+        capacity: Arc<NodeCapacity>,
+        access: AccessPolicy,
+        limits: Limits,
+        metrics: Metrics,
+        run_id: u32,
+    ) -> Self {
         let shared = Arc::new(ApiState {
             access,
             accounts: Accounts::new(&capacity),

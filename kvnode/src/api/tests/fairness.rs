@@ -15,7 +15,7 @@ fn bearer(role: Role) -> String {
 /// Creates an API whose write token has these terms.
 fn api_with_terms(terms: Terms) -> (Api<FakeNode>, AccessPolicy) {
     let access = AccessPolicy::with_tokens(tokens_with(terms), false);
-    (Api::new(FakeNode::default(), access.clone(), Limits::default(), Metrics::new(), 0xabc), access)
+    (api_with_access(&FakeNode::default(), access.clone(), Limits::default()), access)
 }
 
 fn tokens_with(terms: Terms) -> Tokens {

@@ -8,21 +8,25 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument, ReclaimDocument};
 use parking_lot::Mutex;
 use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName, PartitionId};
 use protocol::key::Key;
 use protocol::lease::{Lease, LeaseClaim, LeaseDecision};
 use protocol::record::{Content, Record, Value};
+use protocol::ring::epoch::NodeAddress;
 use protocol::stamp::Stamp;
 use protocol::watch::{ObservedVersion, WatchCursor};
 
+use crate::admission::TokenAccount;
 use crate::node::operation::{
-    ConditionalResult, ConditionalWrite, FailedOperation, FailureKind, KeyExplanation, ListQuery, ListResult,
-    MemberState, OperationFailure, OperationOptions, PutValue, ReadResult, ReplicaExplanation, UpdateId, WriteReceipt,
+    BatchItem, BatchOutcome, ConditionalResult, ConditionalWrite, FailedOperation, FailureKind, KeyExplanation,
+    ListQuery, ListResult, MemberState, OperationFailure, OperationOptions, PutValue, ReadResult, ReplicaExplanation,
+    UpdateEffect, UpdateId, UpdateReceipt, UpdateResult, UpdateStatus, UpdateWrite, WriteReceipt,
 };
 use crate::node::service::{
     BootstrapError, BootstrapOutcome, BootstrapParams, ClusterView, EpochView, LeaseError, LocalView, NodeService,
-    NodeView, ProbeCheck, RecoveryOutcome, RingChange, RingChangeError, RingChangeOutcome,
+    NodeView, ProbeCheck, RecoveryOutcome, RelayError, RingChange, RingChangeError, RingChangeOutcome,
 };
 use crate::node::watch::{NoticeStream, WatchError, WatchNotice, WatchQuery, WatchedChange};
 
@@ -56,8 +60,10 @@ pub(super) struct FakeState {
     lease: Option<Lease>,
     /// The consistency level of the last operation.
     pub(super) last_consistency: &'static str,
-    /// The issue time and session of each conditional write.
+    /// The issue time and session of each conditional write and update.
     pub(super) conditional_writes: Vec<(Option<u32>, Option<UpdateId>)>,
+    /// Whether an update gets the result of an earlier attempt that was a conditional write and was not applied.
+    pub(super) replays_unmet_condition: bool,
     pub(super) last_ttl: Option<Duration>,
     pub(super) last_deadline: Option<Instant>,
 }
@@ -98,20 +104,27 @@ impl FakeNode {
         let stamp = Stamp { time: state.stamps, writer: 0xa, rmw: 0 };
         let before = state.keys.insert(key, Record { stamp, content });
         let replaced = before.is_some_and(|record| record.live_value(0).is_some());
-        WriteReceipt {
-            stamp,
-            replaced,
-            acked: acked_node_names(),
-            replicas_total: 3,
-            zones_acked: 2,
-            epoch: EpochNumber(7),
-        }
+        receipt(stamp, replaced)
     }
 }
 
+fn receipt(stamp: Stamp, replaced: bool) -> WriteReceipt {
+    WriteReceipt {
+        stamp,
+        replaced,
+        acked: acked_node_names(),
+        replicas_total: 3,
+        zones_acked: 2,
+        epoch: EpochNumber(7),
+    }
+}
+
+fn expiry_after(ttl: Duration) -> u64 {
+    NOW_MICROS + u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX)
+}
+
 fn to_stored_value(value: PutValue) -> Value {
-    let expiry = |ttl: Duration| NOW_MICROS + u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX);
-    Value { bytes: value.bytes, content_type: value.content_type, expires_at: value.ttl.map(expiry) }
+    Value { bytes: value.bytes, content_type: value.content_type, expires_at: value.ttl.map(expiry_after) }
 }
 
 impl NodeService for FakeNode {
@@ -143,7 +156,7 @@ impl NodeService for FakeNode {
         key: Key,
         write: ConditionalWrite,
         options: OperationOptions,
-    ) -> Result<ConditionalResult, FailedOperation> {
+    ) -> Result<(ConditionalResult, Option<u64>), FailedOperation> {
         self.maybe_yield().await;
         self.begin(options)?;
         self.check_available(|other| other.as_bytes() == key.as_bytes())?;
@@ -151,10 +164,54 @@ impl NodeService for FakeNode {
         let before = protocol::record::version_of(self.state.lock().keys.get(&key));
         if !write.condition.is_met_by(before, 0) {
             let current = before.is_value.then_some(before.stamp);
-            return Ok(ConditionalResult::NotMet { current, epoch: EpochNumber(7) });
+            return Ok((ConditionalResult::NotMet { current, epoch: EpochNumber(7) }, None));
         }
-        let content = write.value.map_or(Content::Tombstone, |put| Content::Value(to_stored_value(put)));
-        Ok(ConditionalResult::Wrote(self.write(key, content)))
+        let value = write.value.map(to_stored_value);
+        let expires_at = value.as_ref().and_then(|value| value.expires_at);
+        Ok((ConditionalResult::Wrote(self.write(key, value.map_or(Content::Tombstone, Content::Value))), expires_at))
+    }
+
+    async fn batch(&self, items: Vec<BatchItem>, _options: OperationOptions) -> Vec<Option<BatchOutcome>> {
+        vec![None; items.len()]
+    }
+
+    async fn put_until(
+        &self,
+        key: Key,
+        value: PutValue,
+        options: OperationOptions,
+    ) -> Result<(WriteReceipt, Option<u64>), FailedOperation> {
+        let expires_at = value.ttl.map(expiry_after);
+        Ok((self.put(key, value, options).await?, expires_at))
+    }
+
+    /// Applies puts and deletes. Tests of the other updates use real nodes.
+    async fn update(
+        &self,
+        key: Key,
+        write: UpdateWrite,
+        options: OperationOptions,
+    ) -> Result<UpdateReceipt, FailedOperation> {
+        self.begin(options)?;
+        self.check_available(|other| other.as_bytes() == key.as_bytes())?;
+        let UpdateEffect::Write(mut content) = write.effect else { panic!("the fake node computes no value") };
+        if self.state.lock().replays_unmet_condition {
+            let verdict = UpdateResult::of(UpdateStatus::NotMet, Stamp::ZERO);
+            return Ok(UpdateReceipt { verdict, wrote: receipt(Stamp::ZERO, false) });
+        }
+
+        self.state.lock().conditional_writes.push((write.issued, None));
+        let expires_at = write.ttl.map(expiry_after);
+        if let Content::Value(value) = &mut content {
+            value.expires_at = expires_at;
+        }
+        let wrote = self.write(key, content);
+        let status = if wrote.replaced { UpdateStatus::Replaced } else { UpdateStatus::Created };
+        Ok(UpdateReceipt { verdict: UpdateResult { expires_at, ..UpdateResult::of(status, wrote.stamp) }, wrote })
+    }
+
+    fn replica_in_zone(&self, _key: &Key) -> Option<NodeAddress> {
+        None
     }
 
     async fn list(&self, query: ListQuery) -> Result<ListResult, FailedOperation> {
@@ -172,7 +229,7 @@ impl NodeService for FakeNode {
         Ok(ListResult { items, next, epoch: EpochNumber(7) })
     }
 
-    async fn watch(&self, query: WatchQuery) -> Result<NoticeStream, WatchError> {
+    async fn watch(&self, query: WatchQuery, _account: Arc<TokenAccount>) -> Result<NoticeStream, WatchError> {
         if self.state.lock().alone {
             return Err(WatchError::Unreachable);
         }
@@ -250,6 +307,32 @@ impl NodeService for FakeNode {
                 ..LocalView::default()
             },
         }
+    }
+
+    fn cluster_id(&self) -> Option<ClusterId> {
+        self.view().cluster
+    }
+
+    async fn health(&self) -> HealthDocument {
+        self.last_health()
+    }
+
+    fn last_health(&self) -> HealthDocument {
+        kvnode_api::health::assess(&self.view().facts())
+    }
+
+    async fn note_actor(&self, _epoch: EpochNumber, _actor: String) {}
+
+    async fn record_backup(&self, _request: BackupRequest) -> Result<BackupDocument, String> {
+        Err("this node has no store".to_owned())
+    }
+
+    async fn relay(&self, _peer: NodeId, _request: Bytes, _deadline: Instant) -> Result<Bytes, RelayError> {
+        Err(RelayError::Unreachable)
+    }
+
+    fn reclaim(&self, _start: bool) -> ReclaimDocument {
+        ReclaimDocument::default()
     }
 
     fn liveness(&self) -> Vec<ProbeCheck> {

@@ -36,8 +36,6 @@ enum GatewayFault {
     Status(u16),
     /// The request reaches a node that has no quorum.
     IsolatedNode,
-    /// The request reaches a node of release 0.2.0, which ignores the query when the path has no key.
-    OldNode,
 }
 
 struct Gateway {
@@ -61,7 +59,6 @@ impl Gateway {
             Some(GatewayFault::Status(status)) => return page(status),
             _ if !normalize_path(parts.uri.path()).starts_with("/v1/kv") => return page(404),
             Some(GatewayFault::IsolatedNode) => (&self.isolated, parts.uri.to_string()),
-            Some(GatewayFault::OldNode) => (&self.api, parts.uri.path().to_owned()),
             None => (&self.api, parts.uri.to_string()),
         };
         let upstream = send_request(api, &format!("{} {target}", parts.method), &[], body).await;
@@ -165,7 +162,7 @@ async fn writes_are_retried_only_on_request() {
 
 #[tokio::test]
 async fn keys_with_dot_segments_pass_the_load_balancer() {
-    run_behind_gateway(async |gateway, config| {
+    run_behind_gateway(async |_, config| {
         let client = Client::new(&config).expect("a client");
         let put = PutOptions { ttl: Some(Duration::from_secs(60)), ..PutOptions::default() };
         for key in [&b"../x"[..], b"a/../../../?&=", b"./x"] {
@@ -175,8 +172,6 @@ async fn keys_with_dot_segments_pass_the_load_balancer() {
             assert_eq!(Vec::from_iter(listed.into_iter().map(|item| item.key)), [key_text::encode(key)]);
             client.delete(key, Options::default()).await.expect("delete");
         }
-        gateway.fail(&[GatewayFault::OldNode; 2]);
-        assert!(client.put(b"a/../b", VALUE, &put).await.expect("put in the path form").created);
     })
     .await;
 }

@@ -60,16 +60,13 @@ async fn request_that_names_internal_keys_gets_them() {
 }
 
 #[tokio::test]
-async fn backups_and_tfstate_of_every_release_get_the_history() {
+async fn backups_and_requests_with_the_header_get_the_history() {
     let api = api(&node_with_internal_keys().await, Limits::default());
     let backup = "limit=1000&timeout=10000ms&form=records";
-    let tfstate = "prefix=terraform/&limit=1000";
     let cases = [
         (backup, &[][..], true),
         (backup, &[("kv-history", "false")], false),
-        (tfstate, &[], true),
-        (tfstate, &[("user-agent", "python-httpx/0.28.1")], false),
-        (tfstate, &[("kv-history", "false")], false),
+        ("prefix=terraform/&limit=1000", &[], false),
         ("", &[("kv-history", "true")], true),
     ];
     for (query, headers, has_history) in cases {

@@ -15,7 +15,6 @@ use crate::api::handlers::auth::AccessPolicy;
 use crate::api::handlers::service::Api;
 use crate::api::limits::Limits;
 use crate::api::tokens::{Entry, Role, Tokens};
-use crate::metrics::Metrics;
 use crate::node::operation::FailureKind;
 
 const STATE: &str = "/v1/terraform/shop/prod";
@@ -243,7 +242,7 @@ async fn the_prefix_of_a_token_applies_to_the_key_of_the_state() {
     let authorization = basic_auth_header(limited_token().secret_text());
     // The second set limits the same token to `shop/`.
     for (tokens, expected) in [(for_states, [200, 403]), (tokens(), [403, 403])] {
-        let api = Api::new(node(), AccessPolicy::with_tokens(tokens, false), Limits::default(), Metrics::new(), 0xabc);
+        let api = super::api_with_access(&node(), AccessPolicy::with_tokens(tokens, false), Limits::default());
         for (path, expected) in [STATE, "/v1/terraform/bank"].into_iter().zip(expected) {
             let response =
                 send_request(&api, &format!("LOCK {path}"), &[("authorization", &authorization)], lock_info_json("a"))

@@ -103,10 +103,6 @@ fn into_tokio(stream: std::net::TcpStream) -> io::Result<TcpStream> {
     TcpStream::from_std(stream)
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ReservedPort as Reserved;
-
 #[cfg(test)]
 mod tests {
     use super::*;

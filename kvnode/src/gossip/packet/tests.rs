@@ -1,6 +1,6 @@
 //! Tests of the gossip encoding: golden bytes, round trips, malformed input and the packet size budget.
 
-mod format_1;
+mod golden;
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -193,11 +193,8 @@ pub(in crate::node) fn handle_forwarded(
     deadline: Instant,
     respond: Responder,
 ) {
-    let key = match &operation {
-        ForwardedOperation::Get { key, .. }
-        | ForwardedOperation::Write { key, .. }
-        | ForwardedOperation::Change { key, .. } => key.clone(),
-    };
+    let (ForwardedOperation::Get { key, .. } | ForwardedOperation::Write { key, .. }) = &operation;
+    let key = key.clone();
     let route = match coordinator.route(&key) {
         Ok(route) if route.epoch_number() != epoch => {
             return respond(PeerReply::Refused(ReplicaRefusal::WrongEpoch { current: route.epoch_number() }));
@@ -224,9 +221,6 @@ pub(in crate::node) fn handle_forwarded(
             };
             write::write_with_callback(target, write::WriteInput::New(value), on_result);
         }
-        // A conditional write in this message has no issue time, so it could be applied twice and is refused. Peers
-        // send such writes through the `handover` module instead.
-        ForwardedOperation::Change { .. } => respond(ForwardReply::Failed(NOT_STARTED)),
     }
 }
 

@@ -43,8 +43,8 @@ pub(super) async fn read(
     match forward_operation(coordinator, route, &operation, options.deadline).await? {
         ForwardReply::Got(record) => Ok(record),
         ForwardReply::Failed(failure) => Err(with_context(route, failure)),
-        // These replies do not belong to a read, and count as no reply.
-        ForwardReply::Wrote { .. } | ForwardReply::NotMet(_) => Err(unreachable_replicas(route, Applied::No)),
+        // This reply does not belong to a read, and counts as no reply.
+        ForwardReply::Wrote { .. } => Err(unreachable_replicas(route, Applied::No)),
     }
 }
 
@@ -60,8 +60,8 @@ pub(super) async fn write(
     match forward_operation(coordinator, route, &operation, options.deadline).await? {
         ForwardReply::Wrote { stamp, replaced, acked } => Ok(build_receipt(route, stamp, replaced, acked)),
         ForwardReply::Failed(failure) => Err(with_context(route, failure)),
-        // These replies do not belong to a plain write, so its outcome is unknown.
-        ForwardReply::Got(_) | ForwardReply::NotMet(_) => Err(unreachable_replicas(route, Applied::Maybe)),
+        // This reply does not belong to a plain write, so its outcome is unknown.
+        ForwardReply::Got(_) => Err(unreachable_replicas(route, Applied::Maybe)),
     }
 }
 

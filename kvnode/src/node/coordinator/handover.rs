@@ -61,9 +61,6 @@ async fn send_to_peer(
     work: QueuedWrite,
     options: OperationOptions,
 ) -> HandoverResult {
-    let is_update = matches!(work, QueuedWrite::Update(_));
-    let is_put_or_delete = work.content().is_some();
-    let needs_current_release = is_update && is_put_or_delete;
     let forwarded = ForwardedWrite {
         until: forward::wall_micros_at(options.deadline),
         epoch: route.epoch_number(),
@@ -90,11 +87,6 @@ async fn send_to_peer(
         }
         Err(CallError::NotConnected | CallError::QueueFull | CallError::TooLarge) => {
             return HandoverResult::NotStarted;
-        }
-        // An older release cannot decode a put or delete that is sent as an update, and reports that as `StoreFailed`.
-        // No other replica is tried, because it would compete with that peer for a contended key.
-        Ok(PeerReply::Refused(ReplicaRefusal::StoreFailed)) if needs_current_release => {
-            return HandoverResult::Finished(Err(failure::from_kind(route, FailureKind::OldReplica, Applied::No)));
         }
         Ok(PeerReply::Refused(refusal)) => {
             coordinator.record_refusal(refusal);

@@ -56,7 +56,9 @@ async fn cluster(count: u32) -> Vec<CountingNode> {
         let peer = listener.local_addr().expect("bound").to_string().parse().expect("an address");
         members.push(RingNode { peer, ..samples::node(number, zone) });
         let (tls, local, tasks) = (ca.tls(parts.name.as_str()), Arc::clone(&parts.local), parts.tasks.clone());
-        let node = Node::start(parts).expect("an empty store");
+        let node =
+            Node::start(parts, crate::admission::NodeCapacity::new(crate::runtime::memory::request_budget(0), 0))
+                .expect("an empty store");
         let observed =
             CountingNode { node, messages: Arc::default(), forwarded: Arc::default(), is_paused: Arc::default() };
         tasks.spawn("peer accept", PeerServer::new(tls, local, observed.clone(), tasks.clone()).serve(listener));
@@ -208,7 +210,7 @@ async fn concurrent_creates_keep_existing_values() {
     };
     let changed = join_all((0..100).map(|number| node.write_if(key(number), create(), options()))).await;
     for (number, changed) in changed.into_iter().enumerate() {
-        assert_eq!(matches!(changed.expect("decided"), ConditionalResult::Wrote(_)), number != 7);
+        assert_eq!(matches!(changed.expect("decided").0, ConditionalResult::Wrote(_)), number != 7);
     }
     let messages = take_messages(&nodes);
     println!("creates: {messages}");

@@ -42,7 +42,7 @@ pub(in crate::node) async fn put_returning_expiry(
 }
 
 /// Writes a value if a condition holds, and also returns when it expires, if that is known.
-pub(in crate::node) async fn write_if_until(
+pub(in crate::node) async fn write_if(
     coordinator: &Arc<Coordinator>,
     key: Key,
     write: ConditionalWrite,
@@ -272,7 +272,7 @@ mod tests {
             let write =
                 ConditionalWrite { condition: CasCondition::Absent, id, issued: None, session: None, value: None };
             let options = OperationOptions { consistency: Consistency::Quorum, deadline };
-            let result = write_if_until(&node.coordinator, Key::parse("k").expect("a key"), write, options).await;
+            let result = write_if(&node.coordinator, Key::parse("k").expect("a key"), write, options).await;
             assert_eq!(result.err().map(|failed| failed.failure.may_be_applied), Some(id.is_some()));
         }
     }

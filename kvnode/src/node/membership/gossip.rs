@@ -535,7 +535,3 @@ impl GossipShared {
         }
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{GossipSetup as Setup, GossipTraffic as Traffic, PersistGossipState as Remember};

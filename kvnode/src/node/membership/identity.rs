@@ -72,7 +72,3 @@ pub fn load(name: &NodeName, storage: &Storage) -> Result<StoredIdentity, Error>
     storage.put_document_blocking(WRITER_DOCUMENT, format!("{writer:016x}").into())?;
     Ok(StoredIdentity { node, writer })
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::StoredIdentity as Kept;

@@ -107,10 +107,6 @@ impl StoredPeerProcess {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::claim_node_id as claim;
-
 #[cfg(test)]
 mod tests {
     use super::*;

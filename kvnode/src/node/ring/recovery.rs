@@ -177,7 +177,3 @@ async fn verify_other_replicas(state: &RingState, ring: &RingEpoch) -> Result<()
     }
     Ok(())
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::GiveUpStoreError as Kept;

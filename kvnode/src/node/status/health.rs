@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use kvnode_api::health::{Contact, assess_with_failures};
+use kvnode_api::health::{Contact, NodeDetails, assess_with_details};
 use kvnode_api::types::HealthDocument;
 use protocol::id::NodeId;
 
@@ -148,7 +148,8 @@ pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocumen
     let mut failures: BTreeMap<_, _> =
         status.reported_failures.lock().iter().map(|(peer, failures)| (peer.to_string(), failures.clone())).collect();
     failures.insert(status.id.to_string(), report::local_failures(status));
-    assess_with_failures(&facts, &slowness, &status.credentials.all(&status.members.local), &failures)
+    let credentials = status.credentials.all(&status.members.local);
+    assess_with_details(&facts, &NodeDetails { slowness, credentials, failures })
 }
 
 /// Returns the peers that are alive or suspect, sorted by id, and forgets the reports of all others.

@@ -44,17 +44,8 @@ pub(super) struct ReportMessage {
 }
 
 impl ReportMessage {
-    /// Repeats the failures in fields that release 0.4.0 knows, so that such a peer does not report HEALTHY. It shows a
-    /// disk that hangs, or a node that cannot reach itself.
-    fn with_failures_for_0_4_0(mut self, sender: NodeId) -> Self {
-        self.report.disk_hangs |= self.failures.refuses_writes();
-        if self.failures.requests.is_some() {
-            self.report.disconnected.push(sender.to_string());
-        }
-        self
-    }
-
-    /// Decodes a peer's message, without what it added for release 0.4.0.
+    /// Decodes a peer's message. Release 0.8.0 repeats its failures as a disk that hangs and as a node that cannot reach
+    /// itself, which is undone here.
     pub(super) fn decode(bytes: &[u8], sender: NodeId) -> Option<Self> {
         let mut message: Self = serde_json::from_slice(bytes).ok()?;
         message.report.disk_hangs &= !message.failures.refuses_writes();
@@ -103,15 +94,13 @@ pub(super) fn local_fingerprint(status: &StatusState) -> u64 {
     local_message(status).into_fingerprint(clocks::own_is_trusted(&status.members))
 }
 
-/// Builds this node's message, without events: [`encode_local_report`] adds them for a peer that needs them. Failures
-/// are repeated in the fields that release 0.4.0 understands.
+/// Builds this node's message, without events: [`encode_local_report`] adds them for a peer that needs them.
 fn local_message(status: &StatusState) -> ReportMessage {
     let slowness = status.detector.lock().slowness();
     let actors = status.actors.latest();
     let credentials = status.credentials.own(&status.members.local);
     let failures = local_failures(status);
     ReportMessage { report: local_report(status), actors, events: Vec::new(), slowness, credentials, failures }
-        .with_failures_for_0_4_0(status.id)
 }
 
 pub(super) fn local_failures(status: &StatusState) -> WorkFailures {
@@ -213,14 +202,16 @@ mod tests {
     }
 
     #[test]
-    fn only_release_0_4_0_sees_failures_in_the_old_fields() {
+    fn failures_that_release_0_8_0_repeats_count_once() {
         let sender = NodeId::from_bits(1);
         let failures = WorkFailures { files_lost: true, requests: Some("error".to_owned()), ..WorkFailures::default() };
-        let message = || ReportMessage { failures: failures.clone(), ..ReportMessage::default() };
-        let bytes = message().with_failures_for_0_4_0(sender).encode();
-        let old = serde_json::from_slice::<ReportMessage>(&bytes).expect("a message").report;
-        assert!(old.disk_hangs && old.disconnected == [sender.to_string()], "{old:?}");
-        assert_eq!(ReportMessage::decode(&bytes, sender), Some(message()));
+        let message = |report| ReportMessage { report, failures: failures.clone(), ..ReportMessage::default() };
+        let repeating =
+            NodeReport { disk_hangs: true, disconnected: vec![sender.to_string()], ..NodeReport::default() };
+
+        let decoded = ReportMessage::decode(&message(repeating).encode(), sender);
+
+        assert_eq!(decoded, Some(message(NodeReport::default())));
     }
 
     #[test]

@@ -20,7 +20,3 @@ pub(super) mod watcher;
 pub use self::notice::{
     HEARTBEAT, MAX_WATCHERS, NoticeStream, WatchError, WatchNotice, WatchQuery, WatchStart, WatchedChange,
 };
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{NoticeStream as Notices, WatchNotice as Notice, WatchedChange as Change};

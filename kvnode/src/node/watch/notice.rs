@@ -61,7 +61,6 @@ pub enum WatchNotice {
     /// Nothing happened, and the client can resume from here.
     Quiet(Option<Arc<WatchCursor>>),
     /// The node has adopted this epoch. A client that only watches gets no other response that would show this.
-    #[doc(hidden)]
     RingChanged(EpochNumber),
 }
 

@@ -423,11 +423,6 @@ impl PeerShared {
     }
 }
 
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{PoolLimits as Limits, TIMEOUT_SWEEP_INTERVAL as SWEEP};
-
-#[doc(hidden)]
 impl PeerPool {
     pub fn present(&self) {
         self.ping_all();

@@ -9,8 +9,8 @@ mod frozen;
 mod key_proofs;
 mod old_releases;
 mod rejection;
-mod release_0_4_0;
 mod rotation;
+mod wire_version_5;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

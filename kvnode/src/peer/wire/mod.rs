@@ -43,8 +43,8 @@ pub(crate) fn describe_release(version: u16) -> &'static str {
         0..=1 => "release 0.1.0",
         2..=3 => "release 0.2.0",
         4 => "release 0.3.0",
-        5 => "a release from 0.4.0 to 0.8.0",
-        _ => "a release after 0.8.0",
+        5 => "a release from 0.4.0 to 0.9.0",
+        _ => "a release after 0.9.0",
     }
 }
 
@@ -111,27 +111,3 @@ fn decode_all<T>(bytes: Bytes, decode: impl FnOnce(&mut Reader) -> Result<T, Mal
     reader.finish()?;
     Ok(decoded)
 }
-
-// Earlier releases published the first wire version of each feature. Every supported peer has them all.
-#[doc(hidden)]
-pub const FORWARD_UNTIL_VERSION: u16 = 2;
-#[doc(hidden)]
-pub const CONDITIONAL_WRITES_VERSION: u16 = 2;
-#[doc(hidden)]
-pub const CHANGE_FEED_VERSION: u16 = 3;
-#[doc(hidden)]
-pub const DIGESTS_VERSION: u16 = 3;
-#[doc(hidden)]
-pub const REPORTS_VERSION: u16 = 4;
-#[doc(hidden)]
-pub const SHARED_MESSAGES_VERSION: u16 = 4;
-#[doc(hidden)]
-pub const UPDATES_VERSION: u16 = 4;
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    CHANGE_FEED_VERSION as CHANGES, CONDITIONAL_WRITES_VERSION as CONDITIONAL_WRITES, ConnectionPurpose as Purpose,
-    DIGESTS_VERSION as DIGESTS, FORWARD_UNTIL_VERSION as FORWARD_UNTIL, REPORTS_VERSION as REPORTS,
-    SHARED_MESSAGES_VERSION as MANY, UPDATES_VERSION as UPDATES, negotiate_version as negotiate,
-};

@@ -148,7 +148,7 @@ mod tests {
 
     use super::super::{decode_reply, decode_request, encode_reply, encode_request};
     use super::*;
-    use crate::peer::{ForwardReply, ForwardedOperation, PeerReply, PeerRequest};
+    use crate::peer::{ForwardedOperation, PeerReply, PeerRequest};
     use protocol::id::PartitionId;
     use protocol::key::Key;
     use protocol::quorum::Consistency;
@@ -169,28 +169,13 @@ mod tests {
     }
 
     #[test]
-    fn golden_requests_of_version_2() {
+    fn golden_requests_of_votes() {
         let key = || Key::parse("k").expect("a key");
         let register = |request| PeerRequest::Register { epoch: EpochNumber(7), request };
-        let change = |condition, content| {
-            let change = CasWrite {
-                id: OperationId(5),
-                issued: None,
-                session: None,
-                earlier: PriorAttempt::Perhaps,
-                condition,
-                content,
-            };
-            let operation = ForwardedOperation::Change { key: key(), consistency: Consistency::Quorum, change };
-            PeerRequest::Forward { epoch: EpochNumber(7), operation }
-        };
         let partition = PartitionId(1);
         let requests = [
             register(ReplicaRequest::Prepare { partition, key: key(), ballot: BALLOT }),
             register(ReplicaRequest::Accept { partition, key: key(), ballot: BALLOT, proposal: proposal() }),
-            change(CasCondition::Absent, content()),
-            change(CasCondition::Present, Content::Tombstone),
-            change(CasCondition::OneOf(vec![STAMP]), Content::Tombstone),
             PeerRequest::ForwardUntil {
                 until: 0xd4,
                 epoch: EpochNumber(7),
@@ -207,10 +192,29 @@ mod tests {
         insta::assert_snapshot!(lines.join("\n"), @r"
         0c0000000000000007000100016b000000000000000700000000000000080000000000000009
         0d0000000000000007000100016b00000000000000070000000000000008000000000000000900000000000000a100000000000000b2000000c3000000000000000601000000000000000000000000000000050100000000000000a100000000000000b2000000c3000100000000000000a100000000000000b2000000c3010000000176
-        0e00000000000000070200016b000000000000000000000000000000050101010000000176
-        0e00000000000000070200016b00000000000000000000000000000005010200
-        0e00000000000000070200016b0000000000000000000000000000000501030100000000000000a100000000000000b2000000c300
         0f00000000000000d40500000000000000070200016b
+        ");
+    }
+
+    #[test]
+    fn golden_conditional_writes() {
+        let writes = [
+            (CasCondition::Absent, content()),
+            (CasCondition::Present, Content::Tombstone),
+            (CasCondition::OneOf(vec![STAMP]), Content::Tombstone),
+        ];
+        let lines = writes.map(|(condition, content)| {
+            let earlier = PriorAttempt::Perhaps;
+            let write = CasWrite { id: OperationId(5), issued: None, session: None, earlier, condition, content };
+            let mut out = BytesMut::new();
+            put_change(&mut out, &write).expect("small");
+            assert_eq!(super::super::decode_all(out.clone().freeze(), decode_change), Ok(write));
+            hex::encode(out)
+        });
+        insta::assert_snapshot!(lines.join("\n"), @r"
+        000000000000000000000000000000050101010000000176
+        00000000000000000000000000000005010200
+        0000000000000000000000000000000501030100000000000000a100000000000000b2000000c300
         ");
     }
 
@@ -232,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn golden_replies_of_version_2() {
+    fn golden_replies_to_votes() {
         let newest = Version { stamp: STAMP, is_value: true, expires_at: None };
         let accepted = AcceptedProposal { ballot: BALLOT, proposal: proposal() };
         let replies = [
@@ -240,7 +244,6 @@ mod tests {
             PeerReply::Register(ReplicaReply::Promised { newest, accepted: Some(Box::new(accepted)) }),
             PeerReply::Register(ReplicaReply::Accepted),
             PeerReply::Register(ReplicaReply::Outbid { promised: BALLOT }),
-            PeerReply::Forward(ForwardReply::NotMet(newest)),
         ];
         let mut lines = Vec::new();
         for reply in &replies {
@@ -254,7 +257,6 @@ mod tests {
         0e00000000000000a100000000000000b2000000c3010100000000000000070000000000000008000000000000000900000000000000a100000000000000b2000000c3000000000000000601000000000000000000000000000000050100000000000000a100000000000000b2000000c3000100000000000000a100000000000000b2000000c3010000000176
         0f
         10000000000000000700000000000000080000000000000009
-        1100000000000000a100000000000000b2000000c301
         ");
     }
 }

@@ -35,7 +35,7 @@ const REFUSED: u8 = 13;
 const PROMISED: u8 = 14;
 const ACCEPTED: u8 = 15;
 const OUTBID: u8 = 16;
-const FORWARD_NOT_MET: u8 = 17;
+// 17 is retired.
 const CHANGES: u8 = 18;
 const DIGESTS: u8 = 19;
 const PACE: u8 = 20;
@@ -119,7 +119,6 @@ pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarg
 pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
     decode_all(body, |reader| match reader.u8("reply tag")? {
         MANY => decode_reply_batch(reader),
-        FORWARD_NOT_MET => decode_version(reader).map(|version| PeerReply::Forward(ForwardReply::NotMet(version))),
         FORWARD_GOT => decode_optional_record(reader).map(|record| PeerReply::Forward(ForwardReply::Got(record))),
         FORWARD_WROTE => decode_write_reply(reader).map(PeerReply::Forward),
         FORWARD_FAILED => decode_failure(reader).map(|failure| PeerReply::Forward(ForwardReply::Failed(failure))),
@@ -251,11 +250,6 @@ fn put_forward(out: &mut BytesMut, reply: &ForwardReply) -> Result<(), TooLarge>
         ForwardReply::Got(record) => {
             out.put_u8(FORWARD_GOT);
             put_optional_record(out, record.as_ref())
-        }
-        ForwardReply::NotMet(version) => {
-            out.put_u8(FORWARD_NOT_MET);
-            put_version(out, *version);
-            Ok(())
         }
         ForwardReply::Wrote { stamp, replaced, acked } => put_write_reply(out, *stamp, *replaced, acked),
         ForwardReply::Failed(failure) => {

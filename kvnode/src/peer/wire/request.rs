@@ -1,6 +1,6 @@
 //! Encodes and decodes [`PeerRequest`].
 //!
-//! Tags are never reused, even after a request is removed.
+//! Tags are never reused, even after a request is removed. 14 is retired.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use protocol::id::{EpochNumber, PartitionId};
@@ -11,7 +11,7 @@ use protocol::register::ReplicaRequest;
 
 use super::changes::{decode_feed_start, decode_filter, put_feed_start, put_filter};
 use super::digests::{decode_roots, put_roots};
-use super::proposal::{decode_ballot, decode_change, decode_proposal, put_ballot, put_change, put_proposal};
+use super::proposal::{decode_ballot, decode_proposal, put_ballot, put_proposal};
 use super::record::{
     MIN_KEY_BYTES, MIN_RECORD_BYTES, decode_key, decode_optional_value, decode_record, put_key, put_optional_value,
     put_record,
@@ -32,7 +32,6 @@ const FETCH_EPOCH: u8 = 10;
 const RING_COMMIT: u8 = 11;
 const PREPARE: u8 = 12;
 const ACCEPT: u8 = 13;
-const FORWARD_CHANGE: u8 = 14;
 const FORWARD_UNTIL: u8 = 15;
 const SCAN_VOTES: u8 = 16;
 const CHANGES: u8 = 17;
@@ -53,7 +52,6 @@ pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), T
     match request {
         PeerRequest::Register { epoch, request } => put_replica_request(out, *epoch, request),
         PeerRequest::Many(requests) => put_request_batch(out, requests),
-        PeerRequest::Forward { epoch, operation } => put_forward(out, *epoch, operation),
         PeerRequest::ForwardUntil { until, epoch, operation } => {
             out.put_u8(FORWARD_UNTIL);
             out.put_u64(*until);
@@ -117,13 +115,9 @@ pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
             decode_replica_request(reader, tag).map(|(epoch, request)| PeerRequest::Register { epoch, request })
         }
         MANY => decode_request_batch(reader),
-        tag @ (FORWARD_GET | FORWARD_WRITE | FORWARD_CHANGE) => {
-            decode_forward(reader, tag).map(|(epoch, operation)| PeerRequest::Forward { epoch, operation })
-        }
         FORWARD_UNTIL => {
             let until = reader.u64("time")?;
-            let tag = reader.u8("request tag")?;
-            let (epoch, operation) = decode_forward(reader, tag)?;
+            let (epoch, operation) = decode_forward(reader)?;
             Ok(PeerRequest::ForwardUntil { until, epoch, operation })
         }
         WRITE_MANY => decode_write_many(reader),
@@ -234,7 +228,6 @@ fn put_forward(out: &mut BytesMut, epoch: EpochNumber, operation: &ForwardedOper
     let (tag, key, consistency) = match operation {
         ForwardedOperation::Get { key, consistency } => (FORWARD_GET, key, consistency),
         ForwardedOperation::Write { key, consistency, .. } => (FORWARD_WRITE, key, consistency),
-        ForwardedOperation::Change { key, consistency, .. } => (FORWARD_CHANGE, key, consistency),
     };
     out.put_u8(tag);
     out.put_u64(epoch.0);
@@ -247,11 +240,11 @@ fn put_forward(out: &mut BytesMut, epoch: EpochNumber, operation: &ForwardedOper
     match operation {
         ForwardedOperation::Get { .. } => Ok(()),
         ForwardedOperation::Write { value, .. } => put_optional_value(out, value.as_ref()),
-        ForwardedOperation::Change { change, .. } => put_change(out, change),
     }
 }
 
-fn decode_forward(reader: &mut Reader, tag: u8) -> Result<(EpochNumber, ForwardedOperation), Malformed> {
+fn decode_forward(reader: &mut Reader) -> Result<(EpochNumber, ForwardedOperation), Malformed> {
+    let tag = reader.u8("request tag")?;
     let epoch = decode_epoch(reader)?;
     let consistency = match reader.u8("consistency")? {
         1 => Consistency::One,
@@ -262,7 +255,6 @@ fn decode_forward(reader: &mut Reader, tag: u8) -> Result<(EpochNumber, Forwarde
     let key = decode_key(reader)?;
     let operation = match tag {
         FORWARD_GET => ForwardedOperation::Get { key, consistency },
-        FORWARD_CHANGE => ForwardedOperation::Change { key, consistency, change: decode_change(reader)? },
         FORWARD_WRITE => ForwardedOperation::Write { key, consistency, value: decode_optional_value(reader)? },
         _ => return Err(Malformed { what: "request tag" }),
     };

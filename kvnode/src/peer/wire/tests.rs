@@ -72,7 +72,7 @@ fn register_request(request: ReplicaRequest) -> PeerRequest {
 }
 
 fn forward_request(operation: ForwardedOperation) -> PeerRequest {
-    PeerRequest::Forward { epoch: EPOCH, operation }
+    PeerRequest::ForwardUntil { until: 0xd4, epoch: EPOCH, operation }
 }
 
 #[test]
@@ -117,10 +117,10 @@ fn golden_requests() {
     030000000000000007010200036b6579
     040000000000000007010200036b657900000000000000a100000000000000b2000000c307000000000000000903742f700000000568656c6c6f
     040000000000000007010200036b657900000000000000a100000000000000b2000000c300
-    0500000000000000070100036b6579
-    0500000000000000070200036b6579
-    0600000000000000070300036b657907000000000000000903742f700000000568656c6c6f
-    0600000000000000070300036b657900
+    0f00000000000000d40500000000000000070100036b6579
+    0f00000000000000d40500000000000000070200036b6579
+    0f00000000000000d40600000000000000070300036b657907000000000000000903742f700000000568656c6c6f
+    0f00000000000000d40600000000000000070300036b657900
     0700000000000000070002010200016b00000000000000a100000000000000b2000000c3010000000176010200016c00000000000000a100000000000000b2000000c300
     0800000000000000070002000100020001610000000003e801
     097374617465
@@ -389,12 +389,14 @@ fn any_request() -> impl Strategy<Value = PeerRequest> {
     let partition = || any::<u16>().prop_map(PartitionId);
     prop_oneof![
         (epoch(), any_register()).prop_map(|(epoch, request)| PeerRequest::Register { epoch, request }),
-        (epoch(), any_key(), any_consistency()).prop_map(|(epoch, key, consistency)| PeerRequest::Forward {
+        (epoch(), any_key(), any_consistency()).prop_map(|(epoch, key, consistency)| PeerRequest::ForwardUntil {
+            until: 0xd4,
             epoch,
             operation: ForwardedOperation::Get { key, consistency }
         }),
         (epoch(), any_key(), any_consistency(), option::of(any_value())).prop_map(
-            |(epoch, key, consistency, value)| PeerRequest::Forward {
+            |(epoch, key, consistency, value)| PeerRequest::ForwardUntil {
+                until: 0xd4,
                 epoch,
                 operation: ForwardedOperation::Write { key, consistency, value }
             }

@@ -32,7 +32,6 @@ const CHANGE: u8 = 1;
 const INCREMENT: u8 = 2;
 const RENEW: u8 = 3;
 const REPLACE: u8 = 4;
-/// Releases up to 0.5.0 reply to this with `StoreFailed`, as to any body that they cannot decode, and keep the connection.
 const WRITE: u8 = 5;
 
 // The encoded sizes of list items.
@@ -101,7 +100,6 @@ pub enum UpdateMessage {
     /// The cached results, in reply to `Recall`.
     Recalled(CachedResults),
     /// Like `Done`, and the key has recently had work from several nodes.
-    #[doc(hidden)]
     ContendedDone(UpdateResult, Vec<NodeName>),
 }
 
@@ -360,10 +358,6 @@ fn decode_entries(reader: &mut Reader) -> Result<Vec<HistoryEntry>, Malformed> {
         HistoryEntry::decode(&mut &reader.take(HistoryEntry::BYTES, what)?[..]).ok_or(Malformed { what })
     })
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{ForwardedWrite as Run, QueuedWrite as Work, UpdateMessage as Message};
 
 #[cfg(test)]
 mod tests {

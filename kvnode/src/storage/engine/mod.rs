@@ -147,7 +147,3 @@ impl Batch {
         self.changes
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::ValueSource as Source;

@@ -316,19 +316,3 @@ pub struct ExpiryScan {
     /// Whether the scan saw values that will expire later.
     pub ending: bool,
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-impl Storage {
-    /// The former name of [`Storage::reclaim_expired`], kept for compatibility.
-    pub fn empty_ended(
-        &self,
-        partition: PartitionId,
-        start: &[u8],
-        limit: usize,
-        expired_by: u64,
-        done: impl FnOnce(Result<ExpiryScan, WriteError>) + Send + 'static,
-    ) {
-        self.reclaim_expired(partition, start, limit, expired_by, done);
-    }
-}

@@ -181,11 +181,3 @@ pub(in crate::storage) fn open_error(config: &StorageConfig, error: &engine::Err
         other => OpenError::Failed { folder: dir, reason: other.to_string().into() },
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-impl Storage {
-    pub fn open_or_put_aside(config: StorageConfig) -> Result<Self, OpenError> {
-        Self::open_or_quarantine(config)
-    }
-}

@@ -63,7 +63,7 @@ fn imports_go_one_way() {
 
 /// The lock file includes dev-dependencies, so this also covers the tests of kvctl.
 #[test]
-fn only_the_compatibility_test_links_the_daemon() {
+fn no_other_crate_links_the_daemon() {
     let lock: toml_edit::DocumentMut = include_str!("../../../../Cargo.lock").parse().expect("TOML");
     let links_daemon = |package: &&toml_edit::Table| {
         let dependencies = package.get("dependencies").and_then(toml_edit::Item::as_array);
@@ -71,7 +71,7 @@ fn only_the_compatibility_test_links_the_daemon() {
     };
     let packages = lock["package"].as_array_of_tables().expect("packages");
     let names: Vec<_> = packages.iter().filter(links_daemon).filter_map(|package| package["name"].as_str()).collect();
-    assert_eq!(names, ["kvctl-released"]);
+    assert_eq!(names, [""; 0]);
 }
 
 /// The restricted sibling crates, each with the kvnode modules that may use it.

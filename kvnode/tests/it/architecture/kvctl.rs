@@ -11,19 +11,20 @@ const KVCTL: ImportRules = &[
     ("units", &[]),
     ("shell", &[]),
     ("routes", &[]),
+    ("proc_files", &[]),
     ("error", &["exit_code"]),
     ("platform", &["error"]),
     ("interruption", &["error", "exit_code"]),
     ("state", &["error", "exit_code"]),
     ("context", &["error", "exit_code", "state"]),
-    ("advice", &["compat", "context", "error", "shell"]),
+    ("advice", &["context", "error", "shell"]),
     ("settings", &["advice", "context", "error", "units"]),
     ("ui", &["advice", "error", "exit_code", "interruption", "settings"]),
     ("session", &["advice", "context", "error", "exit_code", "interruption", "routes", "settings", "state", "ui"]),
     ("rolling", &[]),
     ("drill", &["rolling"]),
-    ("provider", &["compat", "drill::fault", "error", "exit_code", "rolling", "routes", "shell", "state"]),
-    ("bench", &["provider::local", "ui::table"]),
+    ("provider", &["drill::fault", "error", "exit_code", "proc_files", "rolling", "routes", "shell", "state"]),
+    ("bench", &["proc_files", "provider::local", "ui::table"]),
     (
         "runner",
         &[
@@ -68,6 +69,7 @@ const KVCTL: ImportRules = &[
             "error",
             "exit_code",
             "platform",
+            "proc_files",
             "session",
             "ui",
         ],
@@ -79,7 +81,6 @@ const KVCTL: ImportRules = &[
             "bench",
             "cli",
             "cluster",
-            "compat",
             "context",
             "data",
             "drill",
@@ -110,23 +111,6 @@ const KVCTL: ImportRules = &[
             "interruption",
             "session",
             "settings",
-            "ui",
-        ],
-    ),
-    // Released signatures, which `advice`, `provider` and `commands` only export.
-    (
-        "compat",
-        &[
-            "advice",
-            "cli",
-            "cluster::dispatch",
-            "commands",
-            "error",
-            "exit_code",
-            "provider::aws",
-            "session",
-            "settings",
-            "state",
             "ui",
         ],
     ),
@@ -181,7 +165,7 @@ const DISPATCH: &str = "kvctl/src/cluster/dispatch/";
 
 /// Returns the rows of a table that are layers.
 fn layers(table: ImportRules) -> Vec<(&'static str, &'static [&'static str])> {
-    table.iter().copied().filter(|(module, _)| !["compat", "main", "lib", "mod"].contains(module)).collect()
+    table.iter().copied().filter(|(module, _)| !["main", "lib", "mod"].contains(module)).collect()
 }
 
 /// Finds the imports that a table allows from a later row.
@@ -190,7 +174,7 @@ fn upward_imports(table: ImportRules) -> Vec<String> {
     let mut found = Vec::new();
     for (position, (module, allowed)) in layers.iter().enumerate() {
         let is_lower = |path: &str| layers[..position].iter().any(|(lower, _)| path.split("::").next() == Some(lower));
-        let upward = allowed.iter().filter(|path| **path != "compat" && !is_lower(path));
+        let upward = allowed.iter().filter(|path| !is_lower(path));
         found.extend(upward.map(|path| format!("{module} imports {path}")));
     }
     found
@@ -245,21 +229,6 @@ fn modules_have_one_order() {
     assert_eq!(upward_imports(KVCTL), ["commands imports cli"]);
     assert_eq!(upward_imports(AWS), [""; 0]);
     assert_eq!(upward_imports(&[("low", &["high::part"]), ("high", &["low"])]), ["low imports high::part"]);
-}
-
-/// `compat` imports the highest layers, so any real use of it would close a cycle.
-#[test]
-fn compat_is_only_exported() {
-    let constructors = ["HintCompleter::new", "HintCompleter::default", "Session::new", "Ui::new"];
-    let is_export = |line: &str| line.starts_with("pub use ") || line.starts_with("pub struct ");
-    for source in crate_sources(&["kvctl"]).iter().filter(|source| !source.is_test()) {
-        assert!(!constructors.iter().any(|name| source.mentions(name)), "{}", source.path);
-        assert!(
-            source.shipped_code().lines().filter(|line| line.contains("compat::")).all(is_export),
-            "{}",
-            source.path
-        );
-    }
 }
 
 #[test]

@@ -82,21 +82,3 @@ fn a_wrong_import_of_each_kind_fails() {
     check_import("node", NODE, "kvnode/src/node/shared.rs", "", &["has module shared, without a row in its table"]);
     check_import("node", NODE, "kvnode/src/node/gc/expiry.rs", "use crate::node::ring::change; use super::state;", &[]);
 }
-
-/// The paths that release 0.2.0 published for items that have moved since. This compiles only while they resolve.
-#[expect(unused_imports, reason = "resolving the paths is the check")]
-mod public_paths {
-    use kvnode::node::adoption::LoadError;
-    use kvnode::node::claim::Displaced;
-    use kvnode::node::gossip::{Gossip, GossipHandle, MemberRecord, Setup};
-    use kvnode::node::identity::load;
-    use kvnode::node::lineage::claim_node_id;
-    use kvnode::node::node::{Node, Parts};
-    use kvnode::node::recovery::Kept;
-    use kvnode::node::service::{
-        Bootstrap, BootstrapError, Bootstrapped, ChangeView, Check, ClockView, ClusterView, EpochView, LeaseError,
-        LocalView, NodeView, Recovered, RepairView, RingChange, RingChangeError, RingChanged,
-    };
-    use kvnode::node::watch::{Change, HEARTBEAT, MAX_WATCHERS, Notice, Notices, WatchError, WatchQuery, WatchStart};
-    use kvnode::storage::PutAside;
-}

@@ -1,6 +1,6 @@
 ---
 # The inputs of inspect.sh and data.sh. A playbook names what it installs: node, prometheus, or nothing.
-kvstore_host_purpose: "{{ 'node' if host_is_node | default(true) | bool else 'prometheus' }}"
+kvstore_host_purpose: node
 kvstore_host_is_node: "{{ kvstore_host_purpose == 'node' or 'kvnode' in group_names }}"
 kvstore_host_wants: >-
   {{ kvstore_host_purpose }}
@@ -49,20 +49,10 @@ kvstore_host_volume: "{{ kvstore_host_report | regex_findall('(?m)^volume=([a-z]
 kvstore_host_exporter: "{{ kvstore_host_report | regex_findall('(?m)^exporter=(.*[!-~])') | join }}"
 
 # Seconds to wait for another process to release the package manager, and for a data volume to appear.
-kvstore_host_package_patience: "{{ host_package_patience | default(kvstore_package_patience | default(600)) }}"
-kvstore_host_volume_patience: "{{ host_volume_patience | default(kvstore_start_patience | default(120)) }}"
+kvstore_host_package_patience: "{{ kvstore_package_patience | default(600) }}"
+kvstore_host_volume_patience: "{{ kvstore_start_patience | default(120) }}"
 
-# Names of release 0.5.0, which an inventory or a play may set or refer to.
-kvstore_host_action: "{{ host_action }}"
-kvstore_host_packages: "{{ host_packages }}"
-host_inspection: "{{ kvstore_host_inspection }}" # noqa: var-naming[pattern]
-host_problems: "{{ kvstore_host_problems }}" # noqa: var-naming[pattern]
-host_warnings: "{{ kvstore_host_warnings }}" # noqa: var-naming[pattern]
-host_missing: "{{ kvstore_host_missing }}" # noqa: var-naming[pattern]
-host_ssh_ports: "{{ kvstore_host_ssh_ports }}" # noqa: var-naming[pattern]
-host_listen_address: "{{ kvstore_host_listen_address }}" # noqa: var-naming[pattern]
-host_volume: "{{ kvstore_host_volume }}" # noqa: var-naming[pattern]
-host_exporter: "{{ kvstore_host_exporter }}" # noqa: var-naming[pattern]
+# An inventory or a play may set these, or refer to them.
 firewall_nodes: "{{ groups['kvnode'] | map('extract', hostvars, 'kvstore_address') | list }}" # noqa: var-naming[pattern]
 firewall_monitoring: >- # noqa: var-naming[pattern]
   {{ hostvars[groups['kvnode'] | first].kvstore_monitoring_cidrs | default([]) }}

@@ -9,16 +9,15 @@ use std::time::Duration;
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
+use backon::{ExponentialBuilder, Retryable as _};
 
 use super::clients::AwsClients;
 use super::failure::{CallEffect, from_sdk_error};
 use super::rate_limit::pause;
 use crate::provider::{CloudFailure, FailureClass};
 
-/// Maximum attempts of a retried call. The delays between them total 13 to 24 seconds.
-const MAX_ATTEMPTS: u32 = 7;
-/// Jitter lengthens a delay by one of this many evenly spaced fractions of it.
-const JITTER_STEPS: u8 = 8;
+/// Retries of a call. With jitter, the delays before them total 13 to 25 seconds.
+const MAX_RETRIES: usize = 6;
 /// The first retry delay, which doubles after each attempt.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -62,7 +61,7 @@ impl AwsClients {
         }
     }
 
-    /// Runs a read, retrying throttled and transient failures for up to [`MAX_ATTEMPTS`] attempts.
+    /// Runs a read, retrying throttled and transient failures up to [`MAX_RETRIES`] times.
     ///
     /// # Errors
     /// The last failure, with its class.
@@ -103,8 +102,8 @@ impl AwsClients {
         self.retry_on(&[FailureClass::Throttled, FailureClass::Transient], action, CallEffect::Idempotent, call).await
     }
 
-    /// Repeats `call` with exponential backoff while it fails with one of `retryable_classes`, for up to
-    /// [`MAX_ATTEMPTS`] attempts.
+    /// Repeats `call` with exponential backoff while it fails with one of `retryable_classes`, up to
+    /// [`MAX_RETRIES`] times.
     async fn retry_on<O, E, F>(
         &self,
         retryable_classes: &[FailureClass],
@@ -120,21 +119,9 @@ impl AwsClients {
             effect != CallEffect::Create || matches!(retryable_classes, [FailureClass::Throttled]),
             "{action} is not idempotent, so it may be repeated only after throttling"
         );
-        let mut backoff = FIRST_RETRY_DELAY;
-        let mut attempts = 1;
-
-        loop {
-            match self.call(action, effect, call()).await {
-                Err(failure) if attempts < MAX_ATTEMPTS && retryable_classes.contains(&failure.class) => {
-                    // Derive jitter from the call count, so that concurrent callers do not retry together.
-                    let jitter_step = u32::try_from(self.log().count() % usize::from(JITTER_STEPS)).unwrap_or(0);
-                    let jitter = backoff / u32::from(JITTER_STEPS) * jitter_step;
-                    pause(backoff + jitter).await;
-                    backoff *= 2;
-                    attempts += 1;
-                }
-                other => return other,
-            }
-        }
+        let backoff =
+            ExponentialBuilder::new().with_min_delay(FIRST_RETRY_DELAY).with_max_times(MAX_RETRIES).with_jitter();
+        let attempt = || self.call(action, effect, call());
+        attempt.retry(backoff).sleep(pause).when(|failure| retryable_classes.contains(&failure.class)).await
     }
 }

@@ -164,7 +164,6 @@ fn names_remote_proxy(read_variable: impl Fn(&str) -> Option<String>) -> bool {
     })
 }
 
-#[doc(hidden)]
 #[must_use]
 pub fn is_loopback(uri: &str) -> bool {
     // The authority is `HOST:PORT` or `[IPV6]:PORT`, and the port is optional.

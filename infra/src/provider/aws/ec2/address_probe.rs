@@ -6,6 +6,7 @@
 use std::net::Ipv4Addr;
 
 use aws_sdk_ec2::types::{NetworkInterface, ResourceType, TagSpecification};
+use backon::{ConstantBuilder, Retryable as _};
 
 use super::tags::{ec2_tags, filter, incomplete_response};
 use super::{existing_vpc, security_group};
@@ -18,7 +19,7 @@ use crate::resource::{CLUSTER_TAG, Tags};
 
 const CREATE: &str = "ec2:CreateNetworkInterface";
 /// Attempts, a second apart, while EC2 does not yet know a new group or still counts a deleted interface.
-const MAX_ATTEMPTS: u32 = 20;
+const MAX_ATTEMPTS: usize = 20;
 
 /// Returns a distinct free address for each of `subnets`. `name` names the temporary security group.
 ///
@@ -142,17 +143,10 @@ fn classify_missing_group(failure: CloudFailure) -> CloudFailure {
     failure
 }
 
-/// Repeats `call` while EC2 throttles it or has not caught up with an earlier change. The last of the
-/// [`MAX_ATTEMPTS`] attempts follows the loop, and its result is final.
+/// Repeats `call` while EC2 throttles it or has not caught up with an earlier change.
 async fn with_retries<T, F: Future<Output = Result<T, CloudFailure>>>(call: impl Fn() -> F) -> Result<T, CloudFailure> {
     let retryable = [FailureClass::NotYet, FailureClass::InUse, FailureClass::Throttled];
-    for _ in 1..MAX_ATTEMPTS {
-        match call().await {
-            Err(failure) if retryable.contains(&failure.class) => {
-                pause(std::time::Duration::from_secs(1)).await;
-            }
-            other => return other,
-        }
-    }
-    call().await
+    let every_second =
+        ConstantBuilder::new().with_delay(std::time::Duration::from_secs(1)).with_max_times(MAX_ATTEMPTS - 1);
+    call.retry(every_second).sleep(pause).when(|failure| retryable.contains(&failure.class)).await
 }

@@ -126,7 +126,6 @@ pub async fn run_preflight(clients: &AwsClients, plan: &Plan, account: Option<&s
 }
 
 /// The part of [`run_preflight`] that holds for any engine: quotas, and whether what the plan names exists.
-#[doc(hidden)]
 pub async fn preflight_resources(clients: &AwsClients, plan: &Plan) -> PreflightReport {
     let needs = PlanRequirements::of(plan);
     let (quotas, vcpus, availability, references, default_key) = tokio::join!(

@@ -60,7 +60,6 @@ impl Upload {
     }
 
     /// Changes the key. Returns false if that is too late, because a part has been sent.
-    #[doc(hidden)]
     pub fn rename(&mut self, key: &str) -> bool {
         if self.id.is_none() {
             key.clone_into(&mut self.key);

@@ -55,7 +55,6 @@ impl<'a> SharedStateStore<'a> {
     ///
     /// # Errors
     /// The listing failed.
-    #[doc(hidden)]
     pub async fn exists(&self) -> Result<bool, CloudFailure> {
         Ok(!self.names().await?.is_empty())
     }

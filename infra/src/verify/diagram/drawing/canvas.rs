@@ -2,6 +2,8 @@
 //!
 //! The reader's fonts are not known, so widths are estimated for DejaVu Sans, the widest of the usual ones.
 
+use crate::verify::xml::escape_xml;
+
 /// The radius of the circle around a finding's number.
 pub(super) const BADGE_RADIUS: i32 = 9;
 /// The distance from the vertical middle of a line of text down to its baseline.
@@ -128,9 +130,13 @@ impl Canvas {
     pub(super) fn text(&mut self, place: TextBox<'_>, text: &str) {
         let TextBox { at: Point { x, y }, width, font, class } = place;
         let content = if font.width(text) <= width {
-            escape(text)
+            escape_xml(text)
         } else {
-            format!("{}…<title>{}</title>", escape(font.fitting_start(text, width - font.width("…"))), escape(text))
+            format!(
+                "{}…<title>{}</title>",
+                escape_xml(font.fitting_start(text, width - font.width("…"))),
+                escape_xml(text)
+            )
         };
         let class = format!("{} {class}", font.class());
         self.elements.push(format!(r#"<text class="{}" x="{x}" y="{y}">{content}</text>"#, class.trim_end()));
@@ -148,31 +154,12 @@ impl Canvas {
         let size = format!(r#"width="{width}" height="{height}" viewBox="0 0 {width} {height}""#);
         let head = [
             format!(r#"<svg xmlns="http://www.w3.org/2000/svg" {size} role="img">"#),
-            format!("<title>{}</title>", escape(title)),
+            format!("<title>{}</title>", escape_xml(title)),
             format!("<style>\n{}</style>", include_str!("style.css")),
             format!(r#"<rect class="page" width="{width}" height="{height}" rx="12"/>"#),
         ];
         format!("{}\n{}\n</svg>\n", head.join("\n"), self.elements.join("\n"))
     }
-}
-
-/// Escapes markup, and replaces the characters that XML forbids or that reverse the text after them.
-fn escape(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
-            '&' => safe.push_str("&amp;"),
-            '<' => safe.push_str("&lt;"),
-            '>' => safe.push_str("&gt;"),
-            // The two ranges control the direction of text, and XML forbids the last two characters.
-            '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{fffe}' | '\u{ffff}' => {
-                safe.push(char::REPLACEMENT_CHARACTER);
-            }
-            _ if letter.is_control() => safe.push(' '),
-            _ => safe.push(letter),
-        }
-    }
-    safe
 }
 
 /// Converts a number of things to a factor for pixels.

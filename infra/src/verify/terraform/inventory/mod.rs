@@ -44,13 +44,10 @@ pub struct AllGroups {
     /// When a plan was made; empty for a state.
     pub taken: String,
     /// Whether the configuration's `.tf` files were found.
-    #[doc(hidden)]
     pub has_source_files: bool,
     /// One sentence for each part of the input that was not used.
-    #[doc(hidden)]
     pub notes: Vec<String>,
     /// The places at which source files could not be parsed, as `FILE:LINE`.
-    #[doc(hidden)]
     pub unparsed: Vec<String>,
 }
 
@@ -66,14 +63,12 @@ pub fn read_all_groups(text: &str) -> Result<AllGroups, ReadError> {
 ///
 /// # Errors
 /// See [`ReadError`].
-#[doc(hidden)]
 pub fn read_all_groups_with_source(text: &str, candidates: &[&dyn SourceFiles]) -> Result<AllGroups, ReadError> {
     read_unit(text, "", candidates, UndecidedBlocks::TurnedOff)
 }
 
 /// How to read a block without instances whose `count` cannot be evaluated, in a plan that may be targeted.
 /// Groups of other stacks are treated alike: they get a note, or count as unknown.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UndecidedBlocks {
     /// The block gets only a note, so that a complete plan still passes.
@@ -86,7 +81,6 @@ pub enum UndecidedBlocks {
 ///
 /// # Errors
 /// See [`ReadError`].
-#[doc(hidden)]
 pub fn read_unit(
     text: &str,
     unit: &str,

@@ -11,7 +11,6 @@ use crate::verify::exposure::inventory::{Addressing, InputGap, Inventory, Invent
 
 impl AllGroups {
     /// Adds another unit.
-    #[doc(hidden)]
     #[must_use]
     pub fn merge(mut self, mut other: Self) -> Self {
         let other_prior = other.inventory.prior.take();

@@ -21,7 +21,6 @@ const MAX_MODULE_CALLS: usize = 100_000;
 const MAX_JOINED_LINES: usize = 64;
 
 /// Access to the files of one Terraform configuration.
-#[doc(hidden)]
 pub trait SourceFiles {
     /// Returns the `.tf` and `.tofu` files of a directory relative to the root module, with their `.json` forms. Each
     /// comes with the path to show.

@@ -29,7 +29,15 @@ fn csv_accepts_unambiguous_quotes() {
     check("key,value\na,5\" disk\nb,{\"c\":1}\nc,\"C:\\dir\\\"", &[r#"a=5\" disk"#, r#"b={\"c\":1}"#, r"c=C:\\dir\\"]);
     check("key,value\na,\"\"\"\\\"\"\"\"\"", &[r#"a=\"\\\"\""#]);
     check("key, value\n\"a\" , \" x, y \" \n", &["a= x, y "]);
-    check("\"Shop\" settings\nkey,value\n\u{feff}\"a\",1", &["a=1", "warning: line 1: rows above..."]);
+    check("\"Shop\" settings\nkey,value\n\"a\",1", &["a=1", "warning: line 1: rows above..."]);
+}
+
+#[test]
+fn byte_order_mark_of_a_joined_file_is_refused() {
+    for (first, second) in [("key,value\na,1", "b,2"), ("\na=1", "b=2"), ("\n{\"key\":\"a\",\"value\":\"MQ==\"}", "{}")]
+    {
+        check(&format!("{first}\n\u{feff}{second}\n"), &["a=1", "error: line 3: it starts with a byte order mark..."]);
+    }
 }
 
 #[test]

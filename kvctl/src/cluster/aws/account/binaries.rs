@@ -14,8 +14,8 @@ use super::daemon_record::{DaemonRecord, load, recorded_digest, recorded_kvctl_d
 use super::failure::{self, CommandStage};
 use crate::cluster::aws_target::AwsTarget;
 use crate::error::CommandError;
-use crate::provider::aws::material;
 use crate::provider::binary_check;
+use crate::provider::digest;
 use crate::provider::elf::{Architecture, Glibc};
 use crate::provider::local::launch;
 use crate::session::Session;
@@ -55,7 +55,7 @@ impl Program {
     }
 
     fn find_download(self, target: &AwsTarget, sha256: &str) -> Option<PathBuf> {
-        Some(self.download_path(target)).filter(|path| material::hash_file(path).is_ok_and(|digest| digest == sha256))
+        Some(self.download_path(target)).filter(|path| digest::sha256(path).is_ok_and(|digest| digest == sha256))
     }
 }
 
@@ -137,7 +137,7 @@ impl BinarySelector<'_> {
                 "name the file `prometheus` of the {platform} archive at https://prometheus.io/download/"
             ))
         })?;
-        let digest = material::hash_file(&path)?;
+        let digest = digest::sha256(&path)?;
         Ok(Some((path, digest)))
     }
 
@@ -227,7 +227,7 @@ fn find_local_kvnode(
     let cross_binary = || find_cross_binary(&target.network, kvctl_dir.iter().chain(search_path));
     let preferred = named.map(Path::to_owned).or_else(cross_binary);
     let binary = launch::find_binary(preferred.as_deref(), search_path)?;
-    let digest = material::hash_file(&binary)?;
+    let digest = digest::sha256(&binary)?;
     Ok((binary, digest))
 }
 
@@ -252,7 +252,7 @@ fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<Ha
     let downloaded = Program::Kvctl.download_path(target);
     for path in candidates.into_iter().filter(|path| path.is_file() && *path != downloaded) {
         match binary_check::check(&path, [(instances.clone(), &instance_platform(network))]) {
-            Ok(()) => return Ok((path.clone(), material::hash_file(&path)?)),
+            Ok(()) => return Ok((path.clone(), digest::sha256(&path)?)),
             Err(error) => error_lines.push(error.to_string()),
         }
     }

@@ -27,6 +27,7 @@ use crate::context::{AwsEngine, AwsLocation, ClusterContext, Contexts};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::material::{self, ClusterDirMaterial};
+use crate::provider::digest;
 use crate::session::Session;
 use crate::state::{self, ClusterDir, secrets};
 
@@ -293,8 +294,8 @@ impl AwsTarget {
     /// One of these files cannot be read.
     pub(crate) fn lineage(&self) -> Result<String, CommandError> {
         let retired_file = self.dir.root().join(RETIRED_FILE);
-        let retired_hash = if retired_file.exists() { material::hash_file(&retired_file)? } else { String::new() };
-        Ok(material::hash_file(&secrets::ca_file(&self.dir))? + &retired_hash)
+        let retired_hash = if retired_file.exists() { digest::sha256(&retired_file)? } else { String::new() };
+        Ok(digest::sha256(&secrets::ca_file(&self.dir))? + &retired_hash)
     }
 
     /// Deletes the secrets of nodes whose volumes are gone, and changes the lineage. A node that is added again gets a

@@ -18,7 +18,7 @@ use crate::cluster::aws_target::{AwsTarget, MAX_SETTINGS_BYTES, NODE_SETTINGS_FI
 use crate::cluster::lifecycle::node_settings::RecordedSettings;
 use crate::cluster::unfinished::RepairRecord;
 use crate::error::CommandError;
-use crate::provider::aws::material;
+use crate::provider::digest;
 use crate::provider::node_settings;
 use crate::rolling::change::RollChange;
 use crate::rolling::settings::NodeSettings;
@@ -147,7 +147,7 @@ pub(crate) fn record_roll(
     let note_partial =
         |what: &str| session.ui.note(format!("new instances get {what} once all nodes have been rolled"));
     if let Some(binary) = &change.program {
-        let sha256 = material::hash_file(binary)?;
+        let sha256 = digest::sha256(binary)?;
         let all_nodes_have_it = record.binary_rollout.advance(sha256.clone(), rolled, network);
         if all_nodes_have_it {
             record.sha256 = Some(sha256);
@@ -157,7 +157,7 @@ pub(crate) fn record_roll(
         }
     }
     if let Some(path) = &change.config {
-        let all_nodes_have_them = record.settings_rollout.advance(material::hash_file(path)?, rolled, network);
+        let all_nodes_have_them = record.settings_rollout.advance(digest::sha256(path)?, rolled, network);
         if all_nodes_have_them {
             let settings = read_bounded(path, MAX_SETTINGS_BYTES)?.unwrap_or_default();
             record_settings(session, target, &settings)?;

@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use infra::network::AwsNode;
 use infra::plan::NodeTransition;
 use infra::topology::NodeName;
@@ -47,15 +46,7 @@ pub(super) async fn preview(
         return Ok(None);
     }
 
-    // Only a release that cannot change its ring answers the history request with 404.
     let clients = tunnels.clients(&target.dir, RING_CHANGE_TIMEOUT)?;
-    let histories = join_all(clients.all().map(|(_, client)| client.ring_history())).await;
-    let mut problems = histories.iter().filter_map(|history| history.as_ref().err()?.problem());
-    if problems.any(|problem| problem.status == 404) {
-        let message = "nodes run a release whose ring cannot be changed; first: kvctl rolling-restart --upgrade PATH";
-        return Err(CommandError::failed(message));
-    }
-
     let resize = ResizePlan::try_observe(&desired_ring(target, &clients, &transition.leaving)).await;
     match resize {
         Some(resize) => Ok(Some(resize)),

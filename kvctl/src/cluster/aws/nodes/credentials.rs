@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use backon::{ExponentialBuilder, Retryable as _};
 use certificates::write_private;
 use infra::apply::ApplyClock;
 use infra::network::Network;
@@ -42,7 +43,7 @@ const BALANCER_ENTRY: &str = "load-balancer";
 /// The time allowed for a reimported certificate to reach the load balancer. AWS does not report when it has.
 const BALANCER_PROPAGATION: Duration = Duration::from_secs(180);
 /// Attempts per call on throttling or transient errors. The delay starts at [`FIRST_RETRY_DELAY`] and doubles.
-const MAX_ATTEMPTS: u32 = 6;
+const MAX_ATTEMPTS: usize = 6;
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The undelivered items, as parameter paths relative to the cluster's prefix.
@@ -263,18 +264,9 @@ pub(crate) async fn with_retries<T>(
     call: impl AsyncFn() -> Result<T, CloudFailure>,
 ) -> Result<T, CloudFailure> {
     let clock = RunClock::start(session.settings.aws.haste);
-    let mut wait = FIRST_RETRY_DELAY;
-    let attempts_before_last = MAX_ATTEMPTS - 1;
-    for _ in 0..attempts_before_last {
-        match call().await {
-            Err(failure) if matches!(failure.class, FailureClass::Throttled | FailureClass::Transient) => {
-                clock.sleep(wait).await;
-            }
-            other => return other,
-        }
-        wait *= 2;
-    }
-    call().await
+    let backoff = ExponentialBuilder::new().with_min_delay(FIRST_RETRY_DELAY).with_max_times(MAX_ATTEMPTS - 1);
+    let attempts = (|| call()).retry(backoff).sleep(move |delay| async move { clock.sleep(delay).await });
+    attempts.when(|failure| matches!(failure.class, FailureClass::Throttled | FailureClass::Transient)).await
 }
 
 #[cfg(test)]

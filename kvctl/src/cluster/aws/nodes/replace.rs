@@ -16,7 +16,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::roll::AwsRollDriver;
 use crate::rolling::change::RollChange;
-use crate::rolling::driver::{ActionError, LeaseBasis, LeaseRefused, OperatorLease, RollAction, RollDriver};
+use crate::rolling::driver::{ActionError, LeaseRefused, OperatorLease, RollAction, RollDriver};
 use crate::rolling::event::RollOutcome;
 use crate::rolling::journal::{JournalOptions, RestartBatch, RollJournal};
 use crate::rolling::limits::RollLimits;
@@ -166,7 +166,7 @@ impl<F: AsyncFn(&NodeName) -> Result<bool, CommandError>> RollDriver for Replace
         })
     }
 
-    async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<LeaseBasis, LeaseRefused> {
+    async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<(), LeaseRefused> {
         self.instances().lease(lease, duration).await
     }
 

@@ -266,7 +266,8 @@ impl Invoker {
             let endpoint = Some("https://variable.invalid".to_owned());
             environment.reach = ConnectionEnv { endpoint, ca_file: Some("c".into()), token_file: Some("t".into()) };
         }
-        let mut session = Session::new(Settings::resolve(&cli.global, &environment).expect("valid"));
+        let mut session =
+            Session::new(crate::cli::grammar, Settings::resolve(&cli.global, &environment).expect("valid"));
 
         let Ok(Some(target)) = CommandProperties::of(&cli.command).select_target(&mut session) else {
             return (Chosen::Refused, session);

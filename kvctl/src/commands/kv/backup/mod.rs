@@ -191,7 +191,3 @@ fn schedule(
     }
     Ok(Exit::Ok)
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::BackupArgs as Backup;

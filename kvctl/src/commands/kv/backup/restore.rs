@@ -114,7 +114,3 @@ fn show(session: &Session, verified: &VerifiedBackup, preview: Option<&RestorePr
     }
     Ok(())
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::RestoreArgs as Restore;

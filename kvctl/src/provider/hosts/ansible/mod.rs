@@ -63,10 +63,3 @@ fn format_failures(failures: &[HostFailure]) -> String {
     };
     failures.iter().map(describe).collect::<Vec<_>>().join("\n")
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-pub use self::{
-    AnsibleBinary as Program, AnsibleEvent as Event, AnsibleWorkspace as Workspace, HostFailure as Trouble,
-    MIN_VERSION as OLDEST, PlaybookResult as Done, TaskCounts as Counts, TaskStatus as State,
-};

@@ -15,10 +15,8 @@ use super::LocalTestCluster;
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum BalancerMode {
     Faithful,
-    /// Imitates a 0.3.0 node.
+    /// Drops the header with the cluster's id.
     HidesClusterId,
-    /// Imitates a 0.2.0 node.
-    RefusesUpdates,
     /// Forwards the first write, and then closes its connection.
     LosesFirstWriteResponse,
 }
@@ -61,17 +59,13 @@ impl FakeBalancer {
         let mut client = StreamOwned::new(ServerConnection::new(Arc::clone(&self.front)).expect("TLS"), socket);
         let mut reader = BufReader::new(&mut client);
         let lines = reader.by_ref().lines().map_while(Result::ok);
-        let mut request = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\r\n");
+        let request = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\r\n");
         let length = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         let mut body = vec![0; length.unwrap_or(0)];
         reader.read_exact(&mut body)?;
 
         if !request.contains(" /v1/kv") && !request.contains(" /v1/batch") {
             return client.write_all(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-        }
-        if self.mode == BalancerMode::RefusesUpdates {
-            // The node refuses a method that it does not know with its own 405.
-            request = request.replace("POST /v1/kv/", "PATCH /v1/kv/");
         }
 
         let socket = TcpStream::connect(&self.node)?;

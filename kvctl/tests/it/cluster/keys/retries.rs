@@ -26,14 +26,12 @@ fn conditional_writes_and_updates_survive_a_lost_response() {
 }
 
 #[test]
-fn renew_gives_the_same_results_on_nodes_without_updates() {
+fn renew_needs_the_key_and_its_current_etag() {
     let local = LocalTestCluster::started();
-    for through in [String::new(), balancer::start(&local, BalancerMode::RefusesUpdates)] {
-        let put = local.json(0, "kv put key 1");
-        let flags = format!("--ttl 1h --if-match {} {through}", put["etag"].as_str().expect("an ETag"));
-        local.succeeds(&format!("kv renew key {flags}"));
-        assert!(local.json(0, "kv get key")["expires_at"].is_string());
-        local.exits(13, &format!("kv renew key {flags}"));
-        local.exits(1, &format!("kv renew missing {flags}"));
-    }
+    let put = local.json(0, "kv put key 1");
+    let flags = format!("--ttl 1h --if-match {}", put["etag"].as_str().expect("an ETag"));
+    local.succeeds(&format!("kv renew key {flags}"));
+    assert!(local.json(0, "kv get key")["expires_at"].is_string());
+    local.exits(13, &format!("kv renew key {flags}"));
+    local.exits(1, &format!("kv renew missing {flags}"));
 }

@@ -21,13 +21,15 @@ fn check(nodes: usize, change: impl Fn(&mut CredentialReport), expected: &str) {
     let report = CredentialReport { fingerprints, unchanged_seconds: 600, ..CredentialReport::default() };
     let mut reports: BTreeMap<_, _> = facts.members.iter().map(|member| (member.id.clone(), report.clone())).collect();
     reports.values_mut().take(nodes).for_each(change);
-    let mut health = assess_with_details(&facts, &BTreeMap::new(), &reports);
+    let mut health = assess_with_details(&facts, &NodeDetails { credentials: reports, ..NodeDetails::default() });
     let mut journal = Journal::default();
     journal.record(&mut health);
     journal.record(&mut health);
     assert_eq!(health.events.len(), health.conditions.len(), "each condition begins once");
     let mut found = vec![format!("{:?}", health.verdict)];
     for condition in &health.conditions {
+        let from_release_0_8_0 = Condition { topic: None, ..condition.clone() };
+        assert_eq!(CredentialTopic::of(&from_release_0_8_0), CredentialTopic::of(condition));
         found.push(CredentialTopic::of(condition).expect("a topic").name.to_owned());
         found.extend(condition.advice.commands.iter().map(|command| command.replace("kvctl ", "")));
     }
@@ -52,8 +54,6 @@ fn expiry_is_reported_early_with_advice_that_ends_it() {
         it.trusts_newer_ca = true;
     };
     check(3, rotating, "Degraded, ca_expiry, certs rotate-ca --finish");
-    let old_release = three_node_facts(|facts| report_mut(facts, 1).certificate_end_seconds = Some(in_days(3)));
-    assert!(assess(&old_release).summary.starts_with("the node certificate of b1 expires at 2023-11-17T22:13:20Z;"));
 }
 
 #[test]

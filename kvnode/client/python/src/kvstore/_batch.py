@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 from ._calls import Call, Reply, parsing, raw
 from ._errors import Error, OutcomeUnknown, Unavailable
-from ._keys import duration_text, key_of, version_of_etag
+from ._keys import duration_text, key_of
 from ._retries import NamedWrite
 
 MAX_OPERATIONS = 100
@@ -117,8 +117,7 @@ def _parse_result(operation: Operation, result: dict[str, Any]) -> BatchResult:
     key, etag = key_of(result["key"]), result.get("etag")
     if result["status"] < 300:
         value = base64.b64decode(result["value"]) if isinstance(operation, Get) else None
-        version = result.get("version") or (etag and version_of_etag(etag))
-        return BatchResult(key, value, etag, version, result.get("content_type"))
+        return BatchResult(key, value, etag, result.get("version"), result.get("content_type"))
     if result["status"] == 404:
         return BatchResult(key)
     reply = Reply(result["status"], {}, json.dumps(result.get("problem")).encode())

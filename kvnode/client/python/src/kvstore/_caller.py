@@ -117,7 +117,7 @@ class Caller:
         for pause in pauses():
             # A call that is not hedged soon must not be the one that finds out whether an endpoint hangs.
             needs_check = (call.is_bulk or not call.may_repeat) and self.endpoints.is_first_in_doubt()
-            needs_node = needs_check or (call.named and not self._time.has_response)
+            needs_node = needs_check or (call.named and not self._time.is_known)
             is_ready = not needs_node or await self._find_node(progress)
             reply = await self._try_endpoints(call, progress) if is_ready else None
             if not reply:
@@ -146,7 +146,7 @@ class Caller:
         for call in (Call("GET", "/version"), Call("GET", "/v1/kv", {"prefix": "b", "end": "a"})):
             if not await self._try_endpoints(call, progress):
                 break
-            if self._time.has_response:
+            if self._time.is_known:
                 return True
         return False
 

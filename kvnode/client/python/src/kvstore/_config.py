@@ -1,5 +1,6 @@
 """Finds the endpoints, CA and token by kvctl's rules: arguments, then KVCTL_* variables, then a context."""
 
+import codecs
 import json
 import os
 import re
@@ -147,15 +148,18 @@ def parse_endpoint(text: str) -> str:
 
 
 def _read(path: File) -> str:
-    """Reads UTF-8 or UTF-16, with or without a byte order mark."""
+    """Reads UTF-8, or UTF-16 with a byte order mark."""
     try:
         with open(path, "rb") as file:
             data = file.read(MAX_FILE_BYTES + 1)
         if len(data) > MAX_FILE_BYTES:
             raise ConfigError(f"{path} is longer than {MAX_FILE_BYTES} bytes")
-        return data.decode(json.detect_encoding(data))
+        text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from error
     except UnicodeError:
         # The cause would carry the file's content, which may be a token.
         raise ConfigError(f"{path} is not text; save the file as UTF-8") from None
+    if "\0" in text:
+        raise ConfigError(f"{path} is binary, UTF-32, or UTF-16 without a byte order mark; save the file as UTF-8")
+    return text

@@ -90,7 +90,7 @@ def entry_of_reply(key: str | bytes, reply: Reply) -> Entry:
 
 def entry_of_item(item: dict[str, Any]) -> Entry:
     etag, value = item["etag"], base64.b64decode(item["value"])
-    version, expires_at = item.get("version") or version_of_etag(etag), _time(item.get("expires_at"))
+    version, expires_at = item["version"], _time(item.get("expires_at"))
     return Entry(key_of(item["key"]), value, etag, version, expires_at, item.get("content_type"))
 
 
@@ -99,14 +99,7 @@ def key_of(encoded: str) -> str:
 
 
 def _metadata(reply: Reply) -> tuple[str, str, datetime | None]:
-    etag = reply.headers["etag"]
-    return etag, reply.headers.get("kv-version") or version_of_etag(etag), _time(reply.headers.get("kv-expires"))
-
-
-def version_of_etag(etag: str) -> str:
-    """Nodes of release 0.2.0 send no version. It is the parts of the ETag at fixed widths."""
-    time, writer, ballot, step = [*(int(part, 16) for part in etag.removeprefix("W/").strip('"').split("-")), 0][:4]
-    return f"{time:016x}{writer:016x}{ballot:08x}{step:02x}"
+    return reply.headers["etag"], reply.headers["kv-version"], _time(reply.headers.get("kv-expires"))
 
 
 def _time(text: str | None) -> datetime | None:

@@ -266,7 +266,6 @@ class AsyncLock:
 
     async def _renew(self, lease: _Lease) -> None:
         """Extends the lease, or returns when it has ended."""
-        # Unlike the renew operation, a conditional put also works while some replicas still run release 0.2.0.
         call, sent = lease.renewal = self._lease_call(lease.etag), now()
         while left := lease.left():
             try:

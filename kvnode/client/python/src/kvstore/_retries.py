@@ -13,15 +13,17 @@ from weakref import WeakValueDictionary
 
 class ClusterTime:
     def __init__(self) -> None:
-        self.has_response = False
-        # The latest `Kv-Time` and when it arrived. Nodes up to release 0.3.0 send none.
+        # The latest `Kv-Time` and when it arrived.
         self._latest: tuple[int, float] | None = None
 
     def observe(self, header: str, now: float) -> None:
         """Notes a response from a node."""
         if header.isdecimal():
             self._latest = int(header), now
-        self.has_response = True
+
+    @property
+    def is_known(self) -> bool:
+        return self._latest is not None
 
     def seconds_at(self, now: float) -> int | None:
         return latest[0] + int(now - latest[1]) if (latest := self._latest) else None

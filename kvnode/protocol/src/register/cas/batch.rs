@@ -189,7 +189,6 @@ impl UpdateBatch {
 
 impl CasWrite {
     /// Returns this write as an update. Both forms find each other's result, so the attempts of a request may use either.
-    #[doc(hidden)]
     #[must_use]
     pub fn into_update(self) -> AtomicUpdate {
         AtomicUpdate {
@@ -230,7 +229,6 @@ impl Cas {
     }
 
     /// Whether [`Cas::set_record`] needs the key's value. Otherwise its version suffices.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs_value(&self) -> bool {
         self.batch.as_ref().is_some_and(UpdateBatch::needs_value)

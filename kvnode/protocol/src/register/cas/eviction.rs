@@ -13,7 +13,6 @@ use crate::register::result_cache::CachedResults;
 impl Cas {
     /// Sets the serials of the key that this node's cache covers. Call it before [`Cas::on_prepared`] and
     /// [`Cas::resume`], and send what [`Cas::take_news`] returns before each vote.
-    #[doc(hidden)]
     pub fn set_cache_coverage(&mut self, coverage: CachedResults) {
         self.cache_coverage = Some(coverage);
     }

@@ -56,13 +56,11 @@ impl CasWrite {
 
 impl Cas {
     /// Sets the current time if another node's clock confirms it. Only such a time may correct stored times.
-    #[doc(hidden)]
     pub fn set_confirmed_time(&mut self, micros: Option<u64>) {
         self.confirmed_seconds = micros.map(micros_to_seconds);
     }
 
     /// Disables a safety rule. Only tests and the simulator may call it.
-    #[doc(hidden)]
     pub fn disable_rule(&mut self, rule: RetryRule) {
         self.disabled_rule = Some(rule);
     }
@@ -109,7 +107,6 @@ impl Cas {
 
     /// After `Outcome::Forgotten`, returns a verdict with [`UpdateResult::new_from`] if a later issue time would
     /// succeed.
-    #[doc(hidden)]
     #[must_use]
     pub fn verdict_below_mark(&self) -> Option<UpdateResult> {
         match self.look_up_change(self.latest.as_ref()?) {
@@ -120,7 +117,6 @@ impl Cas {
 
     /// After `Outcome::Forgotten`, returns whether a gap in the caches is the cause. It never is for a write with an
     /// ETag, which the proposal's lists decide.
-    #[doc(hidden)]
     #[must_use]
     pub fn lacks_recent_results(&self) -> bool {
         let lookup = self.latest.as_ref().map(|latest| self.look_up_change(latest));
@@ -129,7 +125,6 @@ impl Cas {
     }
 
     /// After `Outcome::Forgotten`, returns whether the idempotency key belongs to a different request.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_key_reused(&self) -> bool {
         self.latest.as_ref().is_some_and(|latest| self.is_key_reused_in(latest))

@@ -34,7 +34,6 @@ impl KeptBallot {
     }
 
     /// Returns the chosen proposal, without its record.
-    #[doc(hidden)]
     #[must_use]
     pub fn proposal(&self) -> &Proposal {
         &self.proposal
@@ -107,7 +106,6 @@ impl Cas {
 
     /// Predicts from the version on the proposer's own replica which first step takes the fewest round trips.
     /// Returns `None` if the caller should continue with the shortcut. A wrong prediction costs only time.
-    #[doc(hidden)]
     pub fn predict_first_step(&mut self, local: Version, now_micros: u64) -> Option<CasStep> {
         // An expired value counts as a match, because even a refusal then needs a vote.
         self.expects_match = self.change.condition.is_met_by(local, now_micros) || local.ended_by(now_micros);

@@ -148,15 +148,3 @@ impl NextEpochAcceptorState {
         })
     }
 }
-
-// Names of release 0.3.0.
-#[doc(hidden)]
-impl NextEpochRequest {
-    pub fn is_meant_by(bytes: &[u8]) -> bool {
-        Self::matches_version(bytes)
-    }
-
-    pub fn binds_nobody(bytes: &[u8]) -> bool {
-        Self::needs_no_vote(bytes)
-    }
-}

@@ -15,7 +15,6 @@ use rand::RngExt as _;
 
 pub use self::tcp::{Backlog, TcpListener, TcpSocket, TcpStream, reset_connections};
 pub use self::udp::UdpSocket;
-#[doc(hidden)]
 pub use self::{
     tcp::open_peer_sockets,
     traffic::{NodeTraffic, take_traffic},
@@ -49,7 +48,6 @@ pub fn set_quality(quality: Quality) {
 }
 
 /// Loses a share of the packets from and to one host, until [`heal`].
-#[doc(hidden)]
 pub fn set_lossy_host(host: Host, loss_percent: u32) {
     LOSSY_HOST.set(Some((host, loss_percent)));
 }
@@ -60,7 +58,6 @@ pub fn cut(from: Host, to: Host) {
 }
 
 /// Drops the TCP packets between one host and the other nodes, until [`heal`]. Datagrams and clients get through.
-#[doc(hidden)]
 pub fn cut_streams(host: Host) {
     WITHOUT_STREAMS.with_borrow_mut(|hosts| hosts.insert(host));
 }

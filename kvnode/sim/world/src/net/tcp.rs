@@ -177,13 +177,11 @@ impl TcpStream {
     }
 
     /// Discards whatever the other end has not read by this time.
-    #[doc(hidden)]
     pub fn expire_at(&self, at: Instant) {
         TCP.with_borrow_mut(|tcp| tcp.pipes.get_mut(&(self.read_pipe ^ 1)).map(|pipe| pipe.expires_at = Some(at)));
     }
 
     /// Returns the current host's address. Connections have no simulated ports.
-    #[doc(hidden)]
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(SocketAddr::from((Host::current().ip(), 0)))
     }

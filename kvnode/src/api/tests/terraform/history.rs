@@ -205,7 +205,7 @@ async fn a_token_sees_the_history_of_exactly_its_states() {
     {
         let entry = Entry { role: Role::Read, name: format!("ci@terraform/{prefix}"), hash: limited_token().hash() };
         let access = AccessPolicy::with_tokens(Tokens::parse(&format!("{entry}\n")).expect("valid tokens"), false);
-        let api = Api::new(node.clone(), access, Limits::default(), Metrics::new(), 0xabc);
+        let api = crate::api::tests::api_with_access(&node, access, Limits::default());
         for path in [STATE, KEY] {
             let line = format!("GET {path}%23version-0000000001");
             assert_eq!(send_request(&api, &line, &[("authorization", &bearer)], "").await.status, expected, "{prefix}");

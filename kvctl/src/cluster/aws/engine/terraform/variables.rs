@@ -18,6 +18,7 @@ use crate::cluster::aws::nodes::prometheus;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::material;
+use crate::provider::digest;
 use crate::session::Session;
 use crate::state::{ClusterDir, read_bounded, rotation, secrets};
 
@@ -131,7 +132,7 @@ fn kvnode_artifact(connected: &AwsConnection, missing: MissingSecrets<'_>) -> Re
     let (path, sha256) = &connected.binary;
     match missing {
         MissingSecrets::Placeholder(placeholder) if !path.is_file() => {
-            Ok(ArtifactFile { path: path_string(placeholder), sha256: material::hash_file(placeholder)? })
+            Ok(ArtifactFile { path: path_string(placeholder), sha256: digest::sha256(placeholder)? })
         }
         _ => Ok(ArtifactFile { path: path_string(path), sha256: sha256.clone() }),
     }

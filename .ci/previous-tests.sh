@@ -1,32 +1,31 @@
 #!/bin/sh
-# `sh .ci/released-tests.sh VERSION` runs a release's own tests, unchanged, against the programs in target/debug:
+# `sh .ci/previous-tests.sh` runs the last release's own tests, unchanged, against the programs in target/debug:
 #
 #   - its process tests of `kv`, `lock`, `backup` and `restore`, against today's kvctl and kvnode
 #   - the tests of its Python client, with its kvctl, against today's kvnode
 #
 # They show changes of behaviour, which a list of flags cannot. A test that fails is a break of the promise, unless
-# released-tests.excluded gives the reason. A second argument, `kvctl` or `python`, selects one of the two.
+# previous-tests.excluded gives the reason. An argument, `kvctl` or `python`, selects one of the two.
 set -eu
 cd "$(dirname "$0")/.."
 # shellcheck source=.ci/bounded.sh
 . .ci/bounded.sh
 root=$PWD
-version=$1
-release=$(sh .ci/previous.sh "$version")
+release=$(sh .ci/previous.sh)
 [ -n "$release" ] || exit 0
 
 # Prints the names of the excluded tests of one suite.
-excluded() { awk -v version="$version" -v suite="$1" '$1 == version && $2 == suite { print $3 }' .ci/released-tests.excluded; }
+excluded() { awk -v suite="$1" '$1 == suite { print $2 }' .ci/previous-tests.excluded; }
 
 run_kvctl() {
     mkdir -p "$release/target/debug"
     ln -f target/debug/kvctl target/debug/kvnode "$release/target/debug/"
     names=$("$release/tests" --list --format terse cluster::keys:: cluster::lock | sed 's/: test$//')
     for name in $(excluded kvctl); do
-        echo "$names" | grep -qxF "$name" || { echo "release $version has no test $name to exclude" >&2; return 1; }
+        echo "$names" | grep -qxF "$name" || { echo "the last release has no test $name to exclude" >&2; return 1; }
         names=$(echo "$names" | grep -vxF "$name")
     done
-    [ -n "$names" ] || { echo "no test of release $version was found" >&2; return 1; }
+    [ -n "$names" ] || { echo "no test of the last release was found" >&2; return 1; }
     # setsid drops the terminal, on which `kvctl lock` behaves differently.
     # shellcheck disable=SC2086  # A command with its options, and names without spaces.
     (cd "$release/source/kvctl" && python3 "$root/.ci/supervise.py" $bounded setsid --wait \
@@ -39,6 +38,6 @@ run_python() {
 }
 
 status=0
-[ "${2:-}" = python ] || run_kvctl || status=1
-[ "${2:-}" = kvctl ] || run_python || status=1
+[ "${1:-}" = python ] || run_kvctl || status=1
+[ "${1:-}" = kvctl ] || run_python || status=1
 exit "$status"

@@ -1,12 +1,15 @@
-//! Refuses a roll that would put releases into one cluster that are not consecutive, because they refuse each other.
+//! Refuses to change nodes that are too old for this kvctl, and rolls that would skip a release.
 //!
-//! The new binary is asked for its release. One for another platform is searched for the mark that kvnode has had since
-//! 0.5.0. If the release stays unknown, the roll starts, and its first node is rolled back if it cannot connect.
+//! Only consecutive releases can share a cluster. The new binary is asked for its release, and one for another platform
+//! is searched for kvnode's mark. If the release stays unknown, the roll starts, and its first node is rolled back if it
+//! cannot connect.
 
+use std::fmt;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use kvnode_api::types::{NodeDocument, NodeState};
 use kvnode_runtime::clock;
 use tokio::process::Command;
 
@@ -19,9 +22,11 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Precedes the release in a kvnode binary. `>` follows it.
 const RELEASE_MARK: &[u8] = b"<kvnode release ";
 const MAX_RELEASE_BYTES: usize = 32;
+/// The oldest release whose nodes this kvctl changes.
+const OLDEST_RELEASE: ReleaseSeries = ReleaseSeries { major: 0, minor: 8 };
 
 /// The part of a version that decides which nodes can share a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct ReleaseSeries {
     major: u32,
     minor: u32,
@@ -43,11 +48,44 @@ impl ReleaseSeries {
     }
 }
 
-/// Fails if the roll's binary is more than one release away from a running node.
-pub(super) async fn refuse_skipped_release(
-    observation: &ClusterObservation,
-    journal: &RollJournal,
-) -> Result<(), CommandError> {
+impl fmt::Display for ReleaseSeries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.0", self.major, self.minor)
+    }
+}
+
+/// Fails if any `(node, version)` in `running` is too old to be changed. A version that cannot be parsed passes.
+pub(crate) fn refuse_old_nodes<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), CommandError> {
+    let parsed =
+        running.into_iter().filter_map(|(node, version)| Some((ReleaseSeries::parse(version)?, node, version)));
+    let Some((oldest, node, version)) = parsed.filter(|(series, ..)| *series < OLDEST_RELEASE).min() else {
+        return Ok(());
+    };
+
+    let next = ReleaseSeries { minor: oldest.minor + 1, ..oldest };
+    let message =
+        format!("{node} runs release {version}, but this kvctl changes only nodes of {OLDEST_RELEASE} or later");
+    let mut step = format!("upgrade the cluster to {next} with that release's own kvctl or chart");
+    if next < OLDEST_RELEASE {
+        step = format!("{step}, and so on up to {OLDEST_RELEASE}");
+    }
+    Err(CommandError::new(Exit::Refused, message).hint("nothing was changed").hint(step))
+}
+
+/// Like [`refuse_old_nodes`], for a node's list of members. Those that are down may start with another release.
+pub(crate) fn refuse_old_members(members: &[NodeDocument]) -> Result<(), CommandError> {
+    let running = members.iter().filter(|node| !matches!(node.state, NodeState::Dead | NodeState::Left));
+    refuse_old_nodes(running.map(|node| (node.name.as_str(), node.version.as_str())))
+}
+
+/// Like [`refuse_old_nodes`], for the nodes that responded.
+pub(super) fn refuse_old_observed(observation: &ClusterObservation) -> Result<(), CommandError> {
+    refuse_old_nodes(observation.answering().map(|(node, report)| (node.as_str(), report.version.as_str())))
+}
+
+/// Fails if a running node or the roll's binary is too old, or if they are more than one release apart.
+pub(super) async fn refuse_roll(observation: &ClusterObservation, journal: &RollJournal) -> Result<(), CommandError> {
+    refuse_old_observed(observation)?;
     let Some(binary) = &journal.change.program else { return Ok(()) };
     let Some(target) = release_of(binary).await else { return Ok(()) };
 
@@ -58,8 +96,8 @@ pub(super) async fn refuse_skipped_release(
     check_releases(others.map(|(node, report)| (node.as_str(), report.version.as_str())), &target)
 }
 
-/// Refuses `target` if it skips a release for any `(node, version)` in `running`. A version that cannot be parsed
-/// counts as unknown, and passes.
+/// Refuses `target` if it is too old, or skips a release for any `(node, version)` in `running`. A version that cannot
+/// be parsed counts as unknown, and passes.
 fn check_releases<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>, target: &str) -> Result<(), CommandError> {
     for (node, version) in running {
         if let Some(from) = ReleaseSeries::parse(version)
@@ -73,6 +111,12 @@ fn check_releases<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>, tar
             let hint = format!("no node was stopped; roll out release {major}.{minor} to all nodes first");
             return Err(CommandError::new(Exit::Refused, message).hint(hint));
         }
+    }
+
+    if ReleaseSeries::parse(target).is_some_and(|target| target < OLDEST_RELEASE) {
+        let message = format!("the new kvnode is {target}, but this kvctl rolls out only {OLDEST_RELEASE} or later");
+        let hint = format!("no node was stopped; use the kvctl of release {OLDEST_RELEASE}");
+        return Err(CommandError::new(Exit::Refused, message).hint(hint));
     }
     Ok(())
 }
@@ -109,12 +153,11 @@ mod tests {
     #[test]
     fn only_a_skipped_release_is_refused() {
         for (running, target, first) in [
-            (["0.4.0", "0.4.0"], "0.5.0", None),
-            (["0.5.0", "0.4.2"], "0.4.0", None),
-            (["0.4.0", "0.3.0"], "0.5.0", Some("0.4")),
-            (["0.5.0", "0.4.0"], "0.6.0", Some("0.5")),
-            (["0.2.0", "0.2.0"], "0.5.1-rc1", Some("0.3")),
-            (["0.5.0", "0.5.0"], "0.3.0", Some("0.4")),
+            (["0.8.0", "0.8.0"], "0.9.0", None),
+            (["0.9.0", "0.8.2"], "0.8.0", None),
+            (["0.9.0", "0.8.0"], "0.10.0", Some("0.9")),
+            (["0.8.0", "0.8.0"], "0.11.1-rc1", Some("0.9")),
+            (["0.9.0", "0.9.0"], "0.7.0", Some("0.8")),
             (["0.9.0", "0.9.0"], "0.10.0", None),
             (["0.9.0", "unknown"], "1.0.0", None),
         ] {
@@ -122,6 +165,32 @@ mod tests {
             assert_eq!(refusal.is_some(), first.is_some(), "{running:?} to {target}");
             if let Some((refusal, first)) = refusal.zip(first) {
                 assert!(refusal.contains(&format!("roll out release {first} ")), "{refusal}");
+            }
+        }
+    }
+
+    #[test]
+    fn binary_before_the_oldest_release_is_refused() {
+        let refusal = check_releases([("a1", "0.8.0")], "0.7.0").expect_err("too old").render();
+        assert!(refusal.contains("use the kvctl of release 0.8.0"), "{refusal}");
+    }
+
+    #[test]
+    fn refusal_names_the_oldest_node_and_its_next_release() {
+        for first in 1..=12 {
+            for second in 1..=12 {
+                let versions = [first, second].map(|minor| format!("0.{minor}.3"));
+                let running = [("a1", versions[0].as_str()), ("b1", versions[1].as_str()), ("c1", "unknown")];
+
+                let refusal = refuse_old_nodes(running).err().map(|error| error.render());
+
+                let oldest = first.min(second);
+                assert_eq!(refusal.is_some(), oldest < 8, "{versions:?}");
+                let Some(refusal) = refusal else { continue };
+                let node = if first == oldest { "a1" } else { "b1" };
+                assert!(refusal.contains(&format!("{node} runs release 0.{oldest}.3")), "{refusal}");
+                assert!(refusal.contains(&format!("upgrade the cluster to 0.{}.0 ", oldest + 1)), "{refusal}");
+                assert_eq!(refusal.contains("and so on"), oldest < 7, "{refusal}");
             }
         }
     }
