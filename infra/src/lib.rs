@@ -9,13 +9,17 @@
 //! Everything except `provider::aws` and the loop in `apply::drive` is pure: it does not print, open sockets, start
 //! processes or read the environment.
 
+#![cfg_attr(
+    not(feature = "aws"),
+    expect(dead_code, unused_imports, reason = "the build with AWS finds what nothing uses")
+)]
+
 pub mod apply;
 pub mod comparison;
 pub mod desired;
 pub mod hosts;
 pub mod network;
 pub mod observed;
-pub use packets;
 pub mod plan;
 pub mod pricing;
 pub mod processes;

@@ -109,13 +109,13 @@ impl ObservedCluster {
 
     /// Returns the observed resources, indexed by id.
     #[must_use]
-    pub fn by_id(&self) -> BTreeMap<&str, &ObservedResource> {
+    pub(crate) fn by_id(&self) -> BTreeMap<&str, &ObservedResource> {
         self.found.iter().map(|found| (found.id.as_str(), found)).collect()
     }
 
     /// Returns a digest (64 hexadecimal digits) that changes exactly when something that a plan depends on changes.
     #[must_use]
-    pub fn fingerprint(&self) -> String {
+    pub(crate) fn fingerprint(&self) -> String {
         let mut lines = Vec::new();
         for found in &self.found {
             let fields: Vec<String> =

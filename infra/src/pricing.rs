@@ -138,7 +138,7 @@ pub fn monthly_cost_of_kept(gib: u32, secrets: u32) -> f64 {
 
 /// Describes the saving from `nat: none`. Returns `None` unless the resources include interface endpoints.
 #[must_use]
-pub fn describe_nat_savings(resources: &[DesiredResource]) -> Option<String> {
+pub(crate) fn describe_nat_savings(resources: &[DesiredResource]) -> Option<String> {
     let zones = resources.iter().find_map(|resource| match &resource.spec {
         Spec::InterfaceEndpoint(endpoint) => u32::try_from(endpoint.subnets.len()).ok(),
         _ => None,

@@ -19,7 +19,7 @@ use crate::commands::{
     tfstate, token, verify,
 };
 use crate::exit_code;
-pub use crate::settings::GlobalArgs;
+pub(crate) use crate::settings::GlobalArgs;
 
 const EXAMPLES: &str = "Examples:\n  kvctl cluster up\n  kvctl kv put greeting hello\n  kvctl kv get greeting";
 

@@ -24,7 +24,7 @@ const MAX_FILE_BYTES: u64 = 1024 * 1024;
 /// Holds [`Contexts::deselected`]. It is a file of its own, because earlier releases refuse unknown fields.
 const DESELECTED_FILE: &str = ".deselected";
 /// The provider of a cluster that this machine knows only through its API.
-pub const REMOTE: &str = "remote";
+pub(crate) const REMOTE: &str = "remote";
 
 /// The platform that a cluster runs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,17 +109,6 @@ pub enum AwsEngine {
     Sdk,
     /// Terraform, driven by kvctl.
     Terraform,
-}
-
-impl AwsEngine {
-    /// Returns the value of the `ManagedBy` tag.
-    #[must_use]
-    pub const fn manager(self) -> &'static str {
-        match self {
-            Self::Sdk => "kvctl",
-            Self::Terraform => "terraform",
-        }
-    }
 }
 
 /// The contents of `contexts.json`.
@@ -252,7 +241,7 @@ impl Contexts {
     }
 
     /// Removes a context, and deselects it if it is the current one.
-    pub fn remove(&mut self, name: &str) -> Option<ClusterContext> {
+    pub(crate) fn remove(&mut self, name: &str) -> Option<ClusterContext> {
         if self.current.as_deref() == Some(name) {
             self.current = None;
             // `deselected` keeps later commands from silently switching to the default cluster. There is no switch if

@@ -27,19 +27,19 @@ pub struct CommandError {
 impl CommandError {
     /// An error with its exit code; `message` is a lower-case sentence without a full stop.
     #[must_use]
-    pub fn new(exit: Exit, message: impl Into<String>) -> Self {
+    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self { exit, message: message.into(), causes: Vec::new(), hints: Vec::new(), quiet: false, is_contended: false }
     }
 
     /// A plain failure: exit 1.
     #[must_use]
-    pub fn failed(message: impl Into<String>) -> Self {
+    pub(crate) fn failed(message: impl Into<String>) -> Self {
         Self::new(Exit::Error, message)
     }
 
     /// A wrong command line or specification: exit 2.
     #[must_use]
-    pub fn usage(message: impl Into<String>) -> Self {
+    pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, message)
     }
 
@@ -51,7 +51,7 @@ impl CommandError {
 
     /// No client can be built from a CA certificate and a token: exit 15. The message names the one that is at fault.
     #[must_use]
-    pub fn unusable(ca_file: &Path, source: &kvclient::BuildError) -> Self {
+    pub(crate) fn unusable(ca_file: &Path, source: &kvclient::BuildError) -> Self {
         let message = match source {
             kvclient::BuildError::BadAuthority { .. } => format!("cannot use {}", ca_file.display()),
             kvclient::BuildError::BadToken => "cannot use the token file".to_owned(),
@@ -64,7 +64,7 @@ impl CommandError {
 
     /// Adds the chain of causes.
     #[must_use]
-    pub fn because(mut self, source: &dyn StdError) -> Self {
+    pub(crate) fn because(mut self, source: &dyn StdError) -> Self {
         let mut next = Some(source);
         while let Some(error) = next {
             self.causes.push(error.to_string());
@@ -100,7 +100,7 @@ impl CommandError {
 
     /// Adds a hint that names the next step.
     #[must_use]
-    pub fn hint(mut self, hint: impl Into<String>) -> Self {
+    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
         self
     }
@@ -118,7 +118,7 @@ impl CommandError {
 
     /// Returns the message without causes and hints, for embedding in another error.
     #[must_use]
-    pub fn message(&self) -> &str {
+    pub(crate) fn message(&self) -> &str {
         &self.message
     }
 
@@ -127,13 +127,13 @@ impl CommandError {
     }
 
     #[must_use]
-    pub fn exit(&self) -> Exit {
+    pub(crate) fn exit(&self) -> Exit {
         self.exit
     }
 
     /// Formats the error for the user. A quiet error yields an empty string.
     #[must_use]
-    pub fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         if self.quiet {
             return String::new();
         }

@@ -29,7 +29,7 @@ pub enum Exit {
 }
 
 /// The list of exit codes in the help text.
-pub const HELP: &str = "Exit codes: 0 ok, 1 error, 2 bad usage or specification, 10 findings, changes pending or
+pub(crate) const HELP: &str = "Exit codes: 0 ok, 1 error, 2 bad usage or specification, 10 findings, changes pending or
 unhealthy, 11 result unknown, 12 timeout, 13 refused as unsafe, 14 stopped part-way (run it
 again), 15 bad credentials, 130 interrupted.";
 

@@ -48,7 +48,7 @@ impl Drop for CleanupGuard {
 
 impl Interruption {
     /// Makes the first signal request a graceful stop.
-    pub fn end_orderly(&self) {
+    pub(crate) fn end_orderly(&self) {
         self.state.send_modify(|state| state.is_graceful = true);
     }
 
@@ -58,42 +58,42 @@ impl Interruption {
     }
 
     /// Like [`Self::end_orderly`], with a hint for a command that is not resumed by simply running it again.
-    pub fn end_orderly_or(&self, advice: &'static str) {
+    pub(crate) fn end_orderly_or(&self, advice: &'static str) {
         self.set_abort_hint(advice);
         self.end_orderly();
     }
 
     /// Sets the hint to print after an abort, for a command that is not resumed by running it again.
-    pub fn set_abort_hint(&self, advice: &'static str) {
+    pub(crate) fn set_abort_hint(&self, advice: &'static str) {
         // The first hint wins: a command has only one way to resume.
         let _first = self.advice.set(advice);
     }
 
     /// Suppresses the interruption message, for read-only commands.
-    pub fn end_quietly(&self) {
+    pub(crate) fn end_quietly(&self) {
         self.state.send_modify(|state| state.is_quiet = true);
     }
 
     /// Whether the interruption message is suppressed.
     #[must_use]
-    pub fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         self.state.borrow().is_quiet
     }
 
     /// Returns the hint to print after an abort.
     #[must_use]
-    pub fn advice(&self) -> &'static str {
+    pub(crate) fn advice(&self) -> &'static str {
         self.advice.get().copied().unwrap_or("run the same command again to continue")
     }
 
     /// Whether a stop was requested.
     #[must_use]
-    pub fn is_requested(&self) -> bool {
+    pub(crate) fn is_requested(&self) -> bool {
         self.state.borrow().progress != StopProgress::Running
     }
 
     /// Waits until a stop is requested.
-    pub async fn wait(&self) {
+    pub(crate) async fn wait(&self) {
         self.wait_until(|state| state.progress != StopProgress::Running).await;
     }
 

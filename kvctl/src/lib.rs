@@ -5,6 +5,8 @@
 //! `settings` resolves settings, only `error` turns errors into text and exit codes, and only `main` exits the process.
 //! Data goes to standard output and everything else to standard error.
 
+#![cfg_attr(not(feature = "aws"), expect(dead_code, reason = "the build with AWS finds what nothing uses"))]
+
 pub mod advice;
 pub mod bench;
 pub mod cli;
@@ -12,23 +14,23 @@ mod cluster;
 pub mod commands;
 pub mod context;
 mod data;
-pub mod drill;
-pub mod error;
-pub mod exit_code;
+mod drill;
+mod error;
+mod exit_code;
 mod interruption;
 mod invocation;
 mod platform;
 mod proc_files;
 pub mod provider;
-pub mod rolling;
+mod rolling;
 mod routes;
 mod runner;
 pub mod session;
-pub mod settings;
+mod settings;
 mod shell;
 pub mod state;
-pub mod ui;
-pub mod units;
+mod ui;
+mod units;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -15,7 +15,7 @@ use crate::context::selection::{Selection, SelectionInput, TargetSource, select}
 use crate::context::{ClusterContext, Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-pub use crate::interruption::Interruption;
+pub(crate) use crate::interruption::Interruption;
 use crate::routes;
 use crate::settings::Settings;
 use crate::state::{ClusterDir, read_bounded, secrets};
@@ -74,7 +74,7 @@ impl Session {
 
     /// Whether the output is machine-readable.
     #[must_use]
-    pub fn is_machine_readable(&self) -> bool {
+    pub(crate) fn is_machine_readable(&self) -> bool {
         self.settings.output != OutputMode::Table
     }
 
@@ -83,7 +83,7 @@ impl Session {
     ///
     /// # Errors
     /// No context is selected, or the named one does not exist.
-    pub fn context(&self) -> Result<(String, ClusterContext), CommandError> {
+    pub(crate) fn context(&self) -> Result<(String, ClusterContext), CommandError> {
         let contexts = Contexts::load(&self.settings.state_dir)?;
         let named = self.settings.context.as_deref();
         let found = contexts.find(named);
@@ -110,7 +110,7 @@ impl Session {
     ///
     /// # Errors
     /// The connection options are incomplete, or conflict with `named`.
-    pub fn api_only(&self, named: Option<&str>) -> Result<Option<(String, ClusterContext)>, CommandError> {
+    pub(crate) fn api_only(&self, named: Option<&str>) -> Result<Option<(String, ClusterContext)>, CommandError> {
         let contexts = Contexts::load(&self.settings.state_dir)?;
         let selection = self.select(&contexts, named)?;
         if selection.provider.is_some() {
@@ -142,7 +142,7 @@ impl Session {
     ///
     /// # Errors
     /// No context, or its files cannot be used.
-    pub fn client(&self, timeout: Duration) -> Result<Client, CommandError> {
+    pub(crate) fn client(&self, timeout: Duration) -> Result<Client, CommandError> {
         self.client_of(&self.context()?.1, timeout)
     }
 
@@ -150,7 +150,7 @@ impl Session {
     ///
     /// # Errors
     /// See [`Session::client`]. Also fails if only a load balancer is reachable, which forwards only key requests.
-    pub fn client_of_nodes(&self, timeout: Duration, what: &str) -> Result<Client, CommandError> {
+    pub(crate) fn client_of_nodes(&self, timeout: Duration, what: &str) -> Result<Client, CommandError> {
         let (name, context) = self.context()?;
         if context.aws.is_some() && self.tunnel_endpoints.get().is_none() {
             let message = format!(
@@ -167,7 +167,7 @@ impl Session {
     ///
     /// # Errors
     /// The context's CA or token file cannot be used.
-    pub fn client_of(&self, context: &ClusterContext, timeout: Duration) -> Result<Client, CommandError> {
+    pub(crate) fn client_of(&self, context: &ClusterContext, timeout: Duration) -> Result<Client, CommandError> {
         let config = self.config_without_token(context)?;
         let config = kvclient::Config { token: Some(read_token(context)?), timeout, ..config };
         let client = Client::new(&config).map_err(|error| CommandError::unusable(&context.ca_file, &error))?;
@@ -188,7 +188,7 @@ impl Session {
 
     /// Returns the directory of a local cluster.
     #[must_use]
-    pub fn folder(&self, cluster: &ClusterName) -> ClusterDir {
+    pub(crate) fn folder(&self, cluster: &ClusterName) -> ClusterDir {
         ClusterDir::new(&self.settings.state_dir, cluster)
     }
 }

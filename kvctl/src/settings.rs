@@ -2,7 +2,7 @@
 //!
 //! Only this module reads settings from the environment. It touches no file; writers create missing directories.
 
-pub mod endpoint;
+pub(crate) mod endpoint;
 pub(crate) mod output;
 
 use std::ffi::OsString;
@@ -173,7 +173,7 @@ impl AwsSettings {
 
 /// The environment, as far as settings depend on it.
 #[derive(Debug, Clone, Default)]
-pub struct Environment {
+pub(crate) struct Environment {
     /// `KVCTL_STATE_DIR`.
     pub state_dir: Option<PathBuf>,
     /// `KVCTL_CONTEXT`.
@@ -217,7 +217,7 @@ pub struct Environment {
 impl Environment {
     /// Reads the environment of this process.
     #[must_use]
-    pub fn of_process() -> Self {
+    pub(crate) fn of_process() -> Self {
         use std::io::IsTerminal;
         let non_empty_var = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
         let string_var = |name: &str| non_empty_var(name).and_then(|value| value.into_string().ok());
@@ -260,7 +260,7 @@ impl Settings {
     ///
     /// # Errors
     /// There is neither a home directory nor an explicit state directory, or a variable is invalid.
-    pub fn resolve(global: &GlobalArgs, environment: &Environment) -> Result<Self, CommandError> {
+    pub(crate) fn resolve(global: &GlobalArgs, environment: &Environment) -> Result<Self, CommandError> {
         let [stdin_is_terminal, stdout_is_terminal, stderr_is_terminal] = environment.terminals;
         let overrides = ConnectionOverrides::resolve(global, &environment.reach)?;
         let state_dir = resolve_state_dir(global, environment, &overrides)?;

@@ -10,7 +10,7 @@ use kvnode_api::types::times;
 ///
 /// # Errors
 /// The text is not a duration. The message gives examples.
-pub fn parse_duration_arg(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration_arg(text: &str) -> Result<Duration, String> {
     times::parse_duration(text).ok_or_else(|| format!("{text:?} is not a duration such as 500ms, 6s or 2m"))
 }
 
@@ -18,7 +18,7 @@ pub fn parse_duration_arg(text: &str) -> Result<Duration, String> {
 ///
 /// # Errors
 /// The text is not a size. The message gives examples.
-pub fn parse_size_arg(text: &str) -> Result<usize, String> {
+pub(crate) fn parse_size_arg(text: &str) -> Result<usize, String> {
     let bytes = config::units::parse_bytes(text)?;
     usize::try_from(bytes).map_err(|_| format!("{text} is too large"))
 }

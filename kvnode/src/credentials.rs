@@ -16,9 +16,9 @@ pub(crate) mod renewal;
 pub(crate) mod snapshot;
 mod verify;
 
-pub use add_token::add_token;
-pub use expiry::warn_before_expiry;
-pub use verify::verify;
+pub(crate) use add_token::add_token;
+pub(crate) use expiry::warn_before_expiry;
+pub(crate) use verify::verify;
 
 use std::fs;
 use std::io;
@@ -80,7 +80,7 @@ pub enum Error {
 }
 
 /// The contents of a node's credential files.
-pub struct LoadedCredentials {
+pub(crate) struct LoadedCredentials {
     /// The CA certificate, node certificate and private key.
     pub pem: PeerPemFiles,
     /// The text of the gossip keyring file.
@@ -104,7 +104,7 @@ pub struct CredentialPaths {
 impl CredentialPaths {
     /// Returns the paths of the generated credentials in a directory.
     #[must_use]
-    pub fn own(dir: &Path) -> Self {
+    pub(crate) fn own(dir: &Path) -> Self {
         let credentials = Credentials {
             ca_file: dir.join("ca.pem"),
             cert_file: dir.join("node.pem"),
@@ -117,7 +117,7 @@ impl CredentialPaths {
 
 /// Reads the configured credential files. If none are configured, uses generated ones: it creates or renews
 /// them as needed, and copies what applications need into `client_dir`.
-pub fn load(config: &Config) -> Result<LoadedCredentials, Error> {
+pub(crate) fn load(config: &Config) -> Result<LoadedCredentials, Error> {
     let generated_dir = config.data_dir.join("credentials");
     let generated = CredentialPaths::own(&generated_dir);
 

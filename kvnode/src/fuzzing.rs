@@ -10,7 +10,7 @@ use protocol::ring::epoch::RingEpoch;
 use protocol::ring::rebuild::RebuildProgress;
 use protocol::ring::{first_epoch, next_epoch};
 
-use crate::gossip::keyring::{GossipKey, Keyring, NONCE_BYTES};
+use crate::gossip::keyring::{Keyring, NONCE_BYTES};
 use crate::gossip::{packet, saved_peers};
 use crate::peer::{codec, wire};
 
@@ -98,15 +98,15 @@ pub fn gossip(data: &[u8]) -> bool {
 
 fn fuzz_keyring_file(data: &[u8]) -> bool {
     let Some(keyring) = std::str::from_utf8(data).ok().and_then(|text| Keyring::parse(text).ok()) else { return false };
-    let text = keyring.to_secret_text();
-    assert_eq!(Keyring::parse(&text).expect("a written keyring parses").to_secret_text(), text);
+    let sealed = keyring.seal(data, [1; _]).expect("the input is small");
+    assert_eq!(keyring.open(&sealed).as_deref(), Ok(data));
     true
 }
 
 /// Anyone can send a datagram, so this is the one parser that unauthenticated bytes reach. A packet that decrypts must
 /// be exactly what encrypting its content gives: no byte of it is unauthenticated.
 fn fuzz_encrypted_packet(data: &[u8]) -> bool {
-    let keyring = Keyring::new(GossipKey::from_bytes([1; _]));
+    let keyring = Keyring::of_repeated(&[1]);
     let Ok(content) = keyring.open(data) else { return false };
     assert_eq!(keyring.seal(&content, SEED_NONCE).expect("it is short"), data);
     true

@@ -22,12 +22,12 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::{MetricType, info::Info};
 use prometheus_client::registry::Registry;
 use requests::RequestCounters;
-pub use requests::{LATENCY_BUCKETS, RequestSnapshot, bucket_bound_micros};
+pub(crate) use requests::{LATENCY_BUCKETS, RequestSnapshot, bucket_bound_micros};
 
 use crate::runtime::recent_results::RecentResults;
 
 /// Interval between request snapshots for charts. One hour of them is kept.
-pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
 const HISTORY_LENGTH: usize = 360;
 
 /// Prefix of all metric names.
@@ -40,7 +40,7 @@ type Labels = [(&'static str, String); 2];
 
 /// The kind of a request, used as the label `op`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Operation {
+pub(crate) enum Operation {
     /// GET or HEAD of a key.
     Get,
     /// PUT of a key.
@@ -62,7 +62,7 @@ pub enum Operation {
 
 impl Operation {
     /// All variants, in discriminant order.
-    pub const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Get,
         Self::Put,
         Self::Delete,
@@ -76,7 +76,7 @@ impl Operation {
 
     /// Returns the label value.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
             Self::Put => "put",
@@ -93,7 +93,7 @@ impl Operation {
 
 /// The Prometheus type of a sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MetricKind {
+pub(crate) enum MetricKind {
     /// A monotonic count, exported with the suffix `_total`.
     Counter,
     /// A value that can rise and fall.
@@ -102,7 +102,7 @@ pub enum MetricKind {
 
 /// One metric value, supplied at scrape time.
 #[derive(Debug, Clone, PartialEq)]
-pub struct MetricSample {
+pub(crate) struct MetricSample {
     /// Name without prefix and without `_total`, for example `hints_bytes`.
     pub name: &'static str,
     /// Help text. Must be the same for all samples with this name.
@@ -116,26 +116,26 @@ pub struct MetricSample {
 impl MetricSample {
     /// A gauge without labels.
     #[must_use]
-    pub fn gauge(name: &'static str, help: &'static str, value: f64) -> Self {
+    pub(crate) fn gauge(name: &'static str, help: &'static str, value: f64) -> Self {
         Self { name, help, kind: MetricKind::Gauge, labels: Vec::new(), value }
     }
 
     /// A counter without labels.
     #[must_use]
-    pub fn counter(name: &'static str, help: &'static str, value: f64) -> Self {
+    pub(crate) fn counter(name: &'static str, help: &'static str, value: f64) -> Self {
         Self { name, help, kind: MetricKind::Counter, labels: Vec::new(), value }
     }
 
     /// Adds a label.
     #[must_use]
-    pub fn with(mut self, label: &'static str, value: impl Into<String>) -> Self {
+    pub(crate) fn with(mut self, label: &'static str, value: impl Into<String>) -> Self {
         self.labels.push((label, value.into()));
         self
     }
 }
 
 /// Supplies samples at scrape time. It must be quick, must not block, and must not hold the owner of [`Metrics`].
-pub type MetricSource = Box<dyn Fn() -> Vec<MetricSample> + Send + Sync>;
+pub(crate) type MetricSource = Box<dyn Fn() -> Vec<MetricSample> + Send + Sync>;
 
 #[derive(Default, Clone)]
 struct Sources(Arc<Mutex<Vec<MetricSource>>>);
@@ -193,7 +193,7 @@ fn encode_sample(sample: &MetricSample, metric: MetricEncoder) -> fmt::Result {
 
 /// The metrics registry. Clones are cheap and share their values.
 #[derive(Clone)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     registry: Arc<Registry>,
     requests: Arc<RequestCounters>,
     history: Arc<Mutex<VecDeque<RequestSnapshot>>>,
@@ -223,7 +223,7 @@ impl Default for Metrics {
 impl Metrics {
     /// Registers all metrics, starting at zero.
     #[must_use]
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut registry = Registry::with_prefix(PREFIX);
         let requests = Arc::new(RequestCounters::new());
         let sources = Sources::default();
@@ -279,23 +279,23 @@ impl Metrics {
     }
 
     /// Records a completed request with its status and latency.
-    pub fn answered(&self, operation: Operation, status: u16, took: Duration) {
+    pub(crate) fn answered(&self, operation: Operation, status: u16, took: Duration) {
         self.requests.count(operation, status, took);
     }
 
     /// Counts one operation of a batch. `has_failed` means that it got a 5xx status.
-    pub fn batched(&self, is_read: bool, has_failed: bool) {
+    pub(crate) fn batched(&self, is_read: bool, has_failed: bool) {
         self.requests.count_batched(is_read, has_failed);
     }
 
     /// Returns the number and total duration of all single-key requests so far.
     #[must_use]
-    pub fn foreground(&self) -> (u64, Duration) {
+    pub(crate) fn foreground(&self) -> (u64, Duration) {
         self.requests.foreground()
     }
 
     /// Appends a snapshot of the request counters to the history. Call it every [`HISTORY_INTERVAL`].
-    pub fn remember(&self, now_micros: u64) {
+    pub(crate) fn remember(&self, now_micros: u64) {
         let snapshot = self.requests.snapshot(now_micros);
         let mut past = self.history.lock();
         if past.len() >= HISTORY_LENGTH {
@@ -306,29 +306,29 @@ impl Metrics {
 
     /// Returns the request snapshots of the last hour, oldest first.
     #[must_use]
-    pub fn past(&self) -> Vec<RequestSnapshot> {
+    pub(crate) fn past(&self) -> Vec<RequestSnapshot> {
         self.history.lock().iter().cloned().collect()
     }
 
     /// Counts a failed operation on data.
-    pub fn quorum_failed(&self, operation: Operation, reason: &'static str) {
+    pub(crate) fn quorum_failed(&self, operation: Operation, reason: &'static str) {
         let labels = [("op", operation.name().to_owned()), ("reason", reason.to_owned())];
         self.quorum_failures.get_or_create(&labels).inc();
     }
 
     /// Counts a request or connection refused at a limit.
-    pub fn shed(&self, reason: &'static str) {
+    pub(crate) fn shed(&self, reason: &'static str) {
         self.shed.get_or_create(&[("reason", reason.to_owned())]).inc();
     }
 
     /// Registers a source that is called on every scrape.
-    pub fn add_source(&self, source: MetricSource) {
+    pub(crate) fn add_source(&self, source: MetricSource) {
         self.sources.0.lock().push(source);
     }
 
     /// Encodes all metrics as OpenMetrics text. `also` holds extra samples, whose names no source may use.
     #[must_use]
-    pub fn encode(&self, also: Vec<MetricSample>) -> String {
+    pub(crate) fn encode(&self, also: Vec<MetricSample>) -> String {
         let mut text = String::with_capacity(16 * 1024);
         let mut extra_registry = Registry::with_prefix(PREFIX);
         extra_registry.register_collector(Box::new(ExtraSamples(also)));

@@ -134,7 +134,7 @@ impl Error {
 }
 
 /// Prints a standalone node's startup message.
-pub type Announce = fn(&str);
+pub(crate) type Announce = fn(&str);
 
 /// Runs a node until it receives a stop signal or fails.
 pub async fn run(config: Config, announce: Announce) -> Result<(), Error> {

@@ -63,13 +63,12 @@ groups:
           summary: "a certificate or token expires soon or has expired: {{ $labels.kind }}; see kvctl cluster status"
           runbook: docs/operations/certificates.md
 
-      # It keeps firing after the expiry, when Prometheus can no longer scrape the node. Nodes of 0.4.0 and later must
+      # It keeps firing after the expiry, when Prometheus can no longer scrape the node. The node must
       # also have reported the condition, which leaves out short-lived certificates that are renewed on time.
       - alert: KvstoreCertificateExpiryImminent
         expr: >-
           max by (node) (last_over_time(kvnode_certificate_end_seconds[1d])) - time() < 7 * 86400
-          unless on (node) (last_over_time(kvnode_credentials_outdated_connections[1d])
-          unless on (node) last_over_time(kvnode_health_condition{kind="certificate_expiry"}[1d]))
+          and on (node) last_over_time(kvnode_health_condition{kind="certificate_expiry"}[1d])
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -22,7 +22,6 @@ use std::ops::RangeInclusive;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-pub use boxes::{Boxes, PacketBox};
 pub use set::PacketSet;
 
 /// IANA number of ICMP.

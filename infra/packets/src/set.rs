@@ -40,7 +40,8 @@ impl PacketSet {
 
     /// Returns the set of one packet, or the empty set if its address families differ.
     #[must_use]
-    pub fn single(packet: &Packet) -> Self {
+    #[cfg(test)]
+    pub(crate) fn single(packet: &Packet) -> Self {
         Self::of(&[PacketBlock {
             protocols: packet.protocol..=packet.protocol,
             sources: vec![packet.source.into()],
@@ -148,7 +149,8 @@ impl PacketSet {
 
     /// Returns the number of diagram nodes, which determines the cost of operations.
     #[must_use]
-    pub fn size(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn size(&self) -> usize {
         self.nodes.len()
     }
 

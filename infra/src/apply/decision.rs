@@ -27,7 +27,7 @@ const MAX_LOOKUP_DELAY_DOUBLINGS: u32 = 4;
 
 /// The kind of operation that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OperationKind {
+pub(crate) enum OperationKind {
     Create,
     /// Looking up a resource that may have been created.
     Find,
@@ -40,7 +40,7 @@ pub enum OperationKind {
 
 /// The retry history of one failure class within one phase of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RetryHistory {
+pub(crate) struct RetryHistory {
     /// Number of failures so far, including this one.
     pub attempt: u32,
     /// Time since the first failure.
@@ -51,7 +51,7 @@ pub struct RetryHistory {
 
 /// The action to take after a failed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RetryDecision {
+pub(crate) enum RetryDecision {
     /// Retry after a delay.
     Again { after: Duration },
     /// Look up the resource, which may have been created.
@@ -66,7 +66,7 @@ pub enum RetryDecision {
 
 /// Returns the action to take after a failed operation.
 #[must_use]
-pub fn decide_after_failure(
+pub(crate) fn decide_after_failure(
     operation: OperationKind,
     class: FailureClass,
     history: RetryHistory,
@@ -147,7 +147,7 @@ fn backoff(history: RetryHistory, BackoffRange { first_ms, max_ms }: BackoffRang
 
 /// The reason for looking up a resource after a failed create call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LookupCause {
+pub(crate) enum LookupCause {
     /// The outcome of the create call is unknown.
     Unknown,
     /// The cloud reported that the resource already exists.
@@ -156,7 +156,7 @@ pub enum LookupCause {
 
 /// The action to take after looking up a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LookupDecision {
+pub(crate) enum LookupDecision {
     /// Use the first match. The next plan handles duplicates.
     Adopt,
     /// No match is visible yet: repeat the lookup after a delay.
@@ -173,7 +173,7 @@ pub enum LookupDecision {
 /// [`LookupDecision::Create`] decisions, `waited` is the time since the first lookup, and `polled` counts the lookups
 /// from 1.
 #[must_use]
-pub fn decide_after_lookup(
+pub(crate) fn decide_after_lookup(
     cause: LookupCause,
     found: usize,
     polled: u32,
@@ -207,7 +207,7 @@ pub fn decide_after_lookup(
 
 /// The decision after polling a resource that should become ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ReadyDecision {
+pub(crate) enum ReadyDecision {
     Done,
     /// The resource is not ready yet: poll again after a delay.
     Again {
@@ -233,7 +233,7 @@ pub enum ReadyDecision {
 
 /// Evaluates the status of a resource that should become ready. `waited` is the time since the first poll.
 #[must_use]
-pub fn decide_readiness(
+pub(crate) fn decide_readiness(
     kind: Kind,
     condition: ResourceStatus,
     waited: Duration,
@@ -253,7 +253,7 @@ pub fn decide_readiness(
 
 /// The decision after polling a resource that is being deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DeleteDecision {
+pub(crate) enum DeleteDecision {
     Done,
     /// The resource is not deleted yet: poll again after a delay.
     Again {
@@ -272,7 +272,7 @@ pub enum DeleteDecision {
 /// Evaluates the status of a resource that is being deleted. `waited` is the time since the first accepted delete call,
 /// and `since_last_delete` the time since the last.
 #[must_use]
-pub fn decide_deletion(
+pub(crate) fn decide_deletion(
     kind: Kind,
     condition: &ResourceStatus,
     waited: Duration,

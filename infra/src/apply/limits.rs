@@ -89,7 +89,7 @@ impl Default for ApplyLimits {
 impl ApplyLimits {
     /// Returns how long a resource of `kind` may take to become ready.
     #[must_use]
-    pub const fn ready(&self, kind: Kind) -> Duration {
+    pub(crate) const fn ready(&self, kind: Kind) -> Duration {
         match kind {
             // A target is ready only after its instance has booted, joined the cluster and passed the health checks.
             Kind::LoadBalancer | Kind::TargetRegistration => minutes(15),
@@ -102,7 +102,7 @@ impl ApplyLimits {
 
     /// Returns how long the deletion of a resource of `kind` may take.
     #[must_use]
-    pub const fn gone(&self, kind: Kind) -> Duration {
+    pub(crate) const fn gone(&self, kind: Kind) -> Duration {
         match kind {
             Kind::NatGateway | Kind::Instance | Kind::LoadBalancer | Kind::InterfaceEndpoint => minutes(15),
             _ => minutes(10),

@@ -21,7 +21,7 @@ use crate::resource::{IdentifiedBy, Kind, ResourceKey};
 
 /// One operation of a [`Cloud`](crate::provider::Cloud) on the resource of a step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CloudOperation {
+pub(crate) enum CloudOperation {
     Create {
         /// The client token that makes the create call idempotent.
         token: String,
@@ -46,7 +46,7 @@ pub enum CloudOperation {
 
 /// The result of a [`CloudOperation`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum OperationResult {
+pub(crate) enum OperationResult {
     Made(Result<String, CloudFailure>),
     Found(Result<Vec<String>, CloudFailure>),
     Configured(Result<(), CloudFailure>),
@@ -71,7 +71,7 @@ impl OperationResult {
 
 /// An operation that the driver must run now.
 #[derive(Debug, Clone)]
-pub struct StepCommand {
+pub(crate) struct StepCommand {
     pub step: StepId,
     pub operation: CloudOperation,
     /// All resource ids known so far, for resolving references.
@@ -135,7 +135,7 @@ impl ApplyOutcome {
 
 /// The state machine that applies a plan.
 #[derive(Debug)]
-pub struct ApplyMachine<'p> {
+pub(crate) struct ApplyMachine<'p> {
     plan: &'p Plan,
     nonce: String,
     lineage: String,
@@ -172,7 +172,7 @@ impl<'p> ApplyMachine<'p> {
     /// # Errors
     ///
     /// The plan is blocked or invalid.
-    pub fn new(
+    pub(crate) fn new(
         plan: &'p Plan,
         nonce: &str,
         seed: u64,
@@ -225,7 +225,7 @@ impl<'p> ApplyMachine<'p> {
 
     /// Sets the lineage: an id that is constant across runs until the cluster and its data are removed.
     #[must_use]
-    pub fn with_lineage(self, lineage: &str) -> Self {
+    pub(crate) fn with_lineage(self, lineage: &str) -> Self {
         Self { lineage: lineage.to_owned(), ..self }
     }
 
@@ -236,7 +236,7 @@ impl<'p> ApplyMachine<'p> {
     }
 
     /// Returns the commands to run now. The result of each must be passed to [`ApplyMachine::finished`].
-    pub fn poll(&mut self, now: Duration) -> Vec<StepCommand> {
+    pub(crate) fn poll(&mut self, now: Duration) -> Vec<StepCommand> {
         self.started_at.get_or_insert(now);
         let is_past_deadline = self.deadline.is_some_and(|deadline| now >= deadline);
         if is_past_deadline && !self.stopping && !self.is_over() {
@@ -262,7 +262,7 @@ impl<'p> ApplyMachine<'p> {
 
     /// Returns when to poll next if no result arrives first, or `None` if only results are awaited.
     #[must_use]
-    pub fn wake(&self) -> Option<Duration> {
+    pub(crate) fn wake(&self) -> Option<Duration> {
         let has_free_slot = self.in_flight < self.concurrency_limit;
         let timer = if has_free_slot { self.timers.first().map(|(at, _)| *at) } else { None };
         let deadline = if self.stopping || self.is_over() { None } else { self.deadline };
@@ -270,7 +270,7 @@ impl<'p> ApplyMachine<'p> {
     }
 
     /// Handles the result of a command.
-    pub fn finished(&mut self, step: StepId, now: Duration, result: OperationResult) {
+    pub(crate) fn finished(&mut self, step: StepId, now: Duration, result: OperationResult) {
         self.in_flight = self.in_flight.saturating_sub(1);
         self.result_count += 1;
         self.adjust_concurrency(&result);
@@ -305,7 +305,7 @@ impl<'p> ApplyMachine<'p> {
     }
 
     /// Stops gracefully: no new step starts, creations in progress finish, and waiting steps are left to the next run.
-    pub fn interrupt(&mut self, now: Duration) {
+    pub(crate) fn interrupt(&mut self, now: Duration) {
         if !self.stopping && !self.is_over() {
             self.outcome.interrupted = true;
             self.stop(now);
@@ -314,18 +314,18 @@ impl<'p> ApplyMachine<'p> {
 
     /// Whether there is nothing left to run or to wait for.
     #[must_use]
-    pub fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.active.is_empty() && (self.stopping || self.ready.is_empty())
     }
 
     /// Takes the events emitted since the last call.
-    pub fn events(&mut self) -> Vec<ApplyEvent> {
+    pub(crate) fn events(&mut self) -> Vec<ApplyEvent> {
         std::mem::take(&mut self.events)
     }
 
     /// Returns the result of the run.
     #[must_use]
-    pub fn into_outcome(self) -> ApplyOutcome {
+    pub(crate) fn into_outcome(self) -> ApplyOutcome {
         let mut outcome = self.outcome;
         let started: BTreeSet<StepId> = outcome
             .done

@@ -5,7 +5,7 @@
 //! repeated however it ended. After a lost response it looks for the resource before creating it again. This module
 //! never adds, drops or reorders a step, and prints nothing.
 
-pub mod decision;
+pub(crate) mod decision;
 mod drive;
 mod event;
 mod limits;
@@ -18,7 +18,10 @@ mod token;
 
 pub use drive::{ApplyClock, ApplyOptions, apply_plan};
 pub use event::{ApplyEvent, ApplyEventKind, EventStep, StepVerb};
-pub use limits::ApplyLimits;
-pub use machine::{ApplyMachine, ApplyOutcome, CloudOperation, InvalidPlan, OperationResult, StepCommand, StepFailure};
+#[cfg(test)]
+pub(crate) use limits::ApplyLimits;
+#[cfg(test)]
+pub(crate) use machine::{ApplyMachine, CloudOperation, OperationResult, StepCommand};
+pub use machine::{ApplyOutcome, StepFailure};
 pub use reason::BALANCERS_FORBIDDEN;
 pub use reason::StepFailureReason;

@@ -13,7 +13,7 @@ mod tests;
 
 use serde::Serialize;
 
-pub use graph::{ResourceGraph, ResourceNode};
+pub use graph::ResourceGraph;
 pub use render::{difference_lines, format_verdict, side_labels};
 
 use crate::desired::{self, DesiredInputs};
@@ -22,7 +22,7 @@ use crate::resource::{DesiredResource, Spec};
 use crate::verify::terraform::TerraformReading;
 
 /// Values that a plan never knows, as (Terraform type, attribute, reason). The state contains them after an apply.
-pub const NOT_COMPARED: [(&str, &str, &str); 1] =
+pub(crate) const NOT_COMPARED: [(&str, &str, &str); 1] =
     [("aws_acm_certificate", "domain_name", "AWS reads it from the certificate on import")];
 
 /// The source of one side of a comparison.
@@ -40,7 +40,7 @@ pub enum ComparisonSide {
 impl ComparisonSide {
     /// Returns a noun phrase for use in a sentence.
     #[must_use]
-    pub const fn words(self) -> &'static str {
+    pub(crate) const fn words(self) -> &'static str {
         match self {
             Self::Model => "the model",
             Self::TerraformPlan => "Terraform's plan",

@@ -32,7 +32,8 @@ impl Hosts {
     ///
     /// # Errors
     /// The combined cluster has too many hosts or zones, or two hosts share an address.
-    pub fn with<'a>(&self, others: impl IntoIterator<Item = &'a Host>) -> Result<Self, Vec<ValidationError>> {
+    #[cfg(test)]
+    pub(crate) fn with<'a>(&self, others: impl IntoIterator<Item = &'a Host>) -> Result<Self, Vec<ValidationError>> {
         self.with_hosts_of(self, others)
     }
 

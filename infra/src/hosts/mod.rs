@@ -16,14 +16,16 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 
 pub use firewall::{FirewallRule, FirewallScope};
+pub(crate) use setup::HostOverrides;
 pub use setup::SshLogin;
-pub use setup::{HostOverrides, HostsOptions, JumpHost};
-pub use spec::{HostSpec, HostZoneSpec, HostsSpec, SshSpec};
+pub use setup::{HostsOptions, JumpHost};
+pub use spec::{HostSpec, HostsSpec};
+pub(crate) use spec::{HostZoneSpec, SshSpec};
 
 use crate::topology::{ClusterName, NodeName, Topology, TopologyNode, ValidationError};
 
 /// The most CIDR blocks in a list. It must stay readable, and each block becomes a firewall rule on every host.
-pub const MAX_CIDRS: usize = 64;
+pub(crate) const MAX_CIDRS: usize = 64;
 
 /// Where a node keeps its data unless `data_dir` is set.
 pub const DEFAULT_DATA_DIR: &str = "/var/lib/kvnode/data";
@@ -63,7 +65,7 @@ pub enum HostKeyPolicy {
 impl HostKeyPolicy {
     /// Returns the policy's name in cluster.yaml.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::AcceptNew => "accept-new",
             Self::Known => "known",

@@ -14,7 +14,7 @@ use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
 /// The ephemeral ports of load balancers, NAT gateways and systems other than Linux.
-pub const HIGH_PORTS: PortRange = PortRange { from: 1024, to: 65535 };
+pub(crate) const HIGH_PORTS: PortRange = PortRange { from: 1024, to: 65535 };
 /// Maximum entries per ACL and direction. The default quota is 20, including the implicit final deny.
 pub(crate) const MAX_ACL_ENTRIES: usize = 19;
 /// The ICMP type of an echo request.
@@ -24,7 +24,7 @@ const FIRST_ENTRY_NUMBER: u16 = 500;
 
 /// One of the cluster's two network ACLs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AclSide {
+pub(crate) enum AclSide {
     /// The ACL of the nodes' subnets.
     Private,
     /// The ACL of the subnets of the load balancer and NAT gateways.
@@ -67,7 +67,7 @@ enum EntryPurpose {
 
 /// The IP protocol of an ACL entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AclProtocol {
+pub(crate) enum AclProtocol {
     Tcp,
     Udp,
     Icmp,
@@ -75,7 +75,7 @@ pub enum AclProtocol {
 
 /// An allow entry of a network ACL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ExtraAclEntry {
+pub(crate) struct ExtraAclEntry {
     pub side: AclSide,
     pub direction: Direction,
     /// 500, plus ten for each preceding rule, plus an offset for the entry's purpose.

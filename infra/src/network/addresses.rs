@@ -43,7 +43,7 @@ enum ZoneSubnet {
 impl NetworkSpec {
     /// Fills in unspecified blocks from `known`, the current specification, unless the VPC's block has changed.
     /// Existing zones keep their blocks. New zones avoid those of leaving zones, because both exist while data moves.
-    pub fn keep_addresses(&mut self, known: &Self) {
+    pub(crate) fn keep_addresses(&mut self, known: &Self) {
         if known.vpc_cidr != self.vpc_cidr {
             return;
         }

@@ -312,6 +312,7 @@ fn to_local_spec(draft: &NetworkSpec) -> topology::LocalSpec {
     }
 }
 
+#[cfg(test)]
 pub(super) fn survives_zone_loss(draft: &NetworkSpec) -> bool {
     layout::survives_zone_loss(&to_local_spec(draft))
 }

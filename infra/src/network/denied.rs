@@ -16,14 +16,14 @@ use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
 /// Maximum number of `denied` rows, which keeps them reviewable.
-pub const MAX_DENIED: usize = 50;
+pub(crate) const MAX_DENIED: usize = 50;
 /// Maximum number of ports and ranges in one list.
 const MAX_LISTED_PORTS: usize = 20;
 const MAX_REASON_LENGTH: usize = 255;
 
 /// Traffic to one group that no rule may allow. A row for `*` gives one for each group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeniedTraffic {
+pub(crate) struct DeniedTraffic {
     /// `0.0.0.0/0` for the internet.
     pub from: RulePeer,
     pub to: ClusterGroup,

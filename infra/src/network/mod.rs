@@ -31,35 +31,35 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 
 pub(crate) use acl_entries::MAX_ACL_ENTRIES;
-pub use acl_entries::{AclProtocol, AclSide, ExtraAclEntry, HIGH_PORTS};
+pub(crate) use acl_entries::{AclProtocol, AclSide, ExtraAclEntry, HIGH_PORTS};
 pub(crate) use addresses::parse_cidr;
 pub(crate) use check::EPHEMERAL;
-pub use denied::{DeniedTraffic, MAX_DENIED};
+pub(crate) use denied::DeniedTraffic;
 pub(crate) use denied_packets::GroupNames;
-pub use existing::{ExistingResources, ExistingZone};
-pub use placement::{SubnetLayout, VpcLayout};
-pub use policy::{DeniedRow, DeniedSource, GroupPolicy};
+pub use existing::ExistingResources;
+pub(crate) use existing::ExistingZone;
+pub(crate) use placement::SubnetLayout;
+pub use placement::VpcLayout;
+pub use policy::GroupPolicy;
+pub(crate) use policy::{DeniedRow, DeniedSource};
 pub(crate) use public_addresses::{PRIVATE_CIDRS, non_public_cidrs};
-pub use routes::{ExternalRoute, MAX_ROUTES};
-pub use rules::{
-    ClusterGroup, GroupId, MAX_EXTRA_RULES, NODE_EXPORTER_PORT, PROMETHEUS_PORT, ProtocolPorts, RulePeer, TrafficRule,
-};
-pub use spec::{
-    AwsZoneSpec, DEFAULT_IMAGE, DEFAULT_TLS_POLICY, DeniedSpec, NetworkSpec, RouteSpec, RuleSpec, WaiverSpec,
-};
-pub use tags::MAX_TAGS;
-pub use waivers::{Day, MAX_WAIVERS, Waiver};
-pub use {policy::DeniedException, spec::ExceptionSpec};
+pub(crate) use routes::ExternalRoute;
+pub use rules::{ClusterGroup, NODE_EXPORTER_PORT, PROMETHEUS_PORT, ProtocolPorts, RulePeer};
+pub(crate) use rules::{GroupId, TrafficRule};
+pub(crate) use spec::ExceptionSpec;
+pub use spec::{AwsZoneSpec, NetworkSpec};
+pub(crate) use spec::{DEFAULT_IMAGE, DEFAULT_TLS_POLICY, DeniedSpec, RouteSpec, RuleSpec, WaiverSpec};
+pub use waivers::{Day, Waiver};
 
 use crate::resource::Direction;
 use crate::topology::{ClusterName, MAX_ZONES, NodeName, Ports, ValidationError, ZoneName};
 
 /// Limited because the addresses must fit the subnet and every node tracks every other.
-pub const MAX_NODES_PER_ZONE: u8 = 100;
+pub(crate) const MAX_NODES_PER_ZONE: u8 = 100;
 /// Limited because each client block needs a security group rule and one of the 19 network ACL entries.
-pub const MAX_CLIENT_CIDRS: usize = 6;
+pub(crate) const MAX_CLIENT_CIDRS: usize = 6;
 /// Offset of node addresses in a subnet: node `n`, counted from 1, has this offset plus `n`. Lower ones are reserved.
-pub const FIRST_NODE_ADDRESS: u32 = 10;
+pub(crate) const FIRST_NODE_ADDRESS: u32 = 10;
 
 /// The validated specification of a cluster in AWS.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,13 +91,13 @@ pub struct AwsZone {
 impl AwsZone {
     /// Returns the role of the private subnet and its route table, for example `private-us-east-1a`.
     #[must_use]
-    pub fn private_role(&self) -> String {
+    pub(crate) fn private_role(&self) -> String {
         format!("private-{}", self.name)
     }
 
     /// Returns the role of the public subnet.
     #[must_use]
-    pub fn public_role(&self) -> String {
+    pub(crate) fn public_role(&self) -> String {
         format!("public-{}", self.name)
     }
 }
@@ -115,7 +115,8 @@ pub struct AwsNode {
 impl AwsNode {
     /// Returns the role of the node's subnet.
     #[must_use]
-    pub fn subnet_role(&self) -> String {
+    #[cfg(test)]
+    pub(crate) fn subnet_role(&self) -> String {
         format!("private-{}", self.zone)
     }
 }
@@ -173,7 +174,7 @@ impl Network {
 
     /// Returns the routes to connected networks.
     #[must_use]
-    pub fn joined_routes(&self) -> &[ExternalRoute] {
+    pub(crate) fn joined_routes(&self) -> &[ExternalRoute] {
         &self.joined_routes
     }
 
@@ -184,13 +185,13 @@ impl Network {
 
     /// Returns the region's AWS partition, as written in ARNs.
     #[must_use]
-    pub fn partition(&self) -> &'static str {
+    pub(crate) fn partition(&self) -> &'static str {
         check::aws_partition(&self.draft.region)
     }
 
     /// Returns the VPC's CIDR block.
     #[must_use]
-    pub const fn vpc(&self) -> Ipv4Net {
+    pub(crate) const fn vpc(&self) -> Ipv4Net {
         self.vpc
     }
 
@@ -220,7 +221,7 @@ impl Network {
 
     /// Returns the number of partitions of the key space.
     #[must_use]
-    pub const fn partitions(&self) -> u32 {
+    pub(crate) const fn partitions(&self) -> u32 {
         self.draft.partitions
     }
 
@@ -238,19 +239,19 @@ impl Network {
 
     /// Returns the additional network ACL entries that the extra rules need.
     #[must_use]
-    pub fn extra_entries(&self) -> Vec<ExtraAclEntry> {
+    pub(crate) fn extra_entries(&self) -> Vec<ExtraAclEntry> {
         acl_entries::entries(self.vpc, self.extra_rules())
     }
 
     /// Returns whether an ACL allows ICMP "fragmentation needed". It does unless the extra rules use all its entries.
     #[must_use]
-    pub fn allows_path_mtu_discovery(&self, side: AclSide, direction: Direction) -> bool {
+    pub(crate) fn allows_path_mtu_discovery(&self, side: AclSide, direction: Direction) -> bool {
         acl_entries::has_room_for_path_mtu_entry(self.vpc, self.extra_rules(), self.clients.len(), side, direction)
     }
 
     /// Returns the forbidden traffic. Validation guarantees that no rule allows any of it.
     #[must_use]
-    pub fn denied(&self) -> &[DeniedTraffic] {
+    pub(crate) fn denied(&self) -> &[DeniedTraffic] {
         &self.denied
     }
 
@@ -294,7 +295,7 @@ impl Network {
     /// Like [`Network::name`], with the region appended, for roles, instance profiles and buckets, whose names are
     /// global. Otherwise clusters with the same name in two regions would share and delete each other's resources.
     #[must_use]
-    pub fn name_in_region(&self, rest: &str) -> String {
+    pub(crate) fn name_in_region(&self, rest: &str) -> String {
         self.name(&format!("{rest}-{}", self.region()))
     }
 
@@ -325,7 +326,7 @@ impl Network {
 
     /// The name of the bucket that holds the Terraform states of the project's clusters in this region.
     #[must_use]
-    pub fn state_bucket(&self, account: &str) -> String {
+    pub(crate) fn state_bucket(&self, account: &str) -> String {
         format!("{}-terraform-state-{account}-{}", self.draft().project, self.region())
     }
 
@@ -338,13 +339,8 @@ impl Network {
 
     /// Returns whether every key keeps a quorum of replicas when any one zone is lost.
     #[must_use]
-    pub fn survives_zone_loss(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn survives_zone_loss(&self) -> bool {
         check::survives_zone_loss(&self.draft)
-    }
-}
-
-impl Network {
-    pub fn hears_of_large_packets(&self, side: AclSide, direction: Direction) -> bool {
-        self.allows_path_mtu_discovery(side, direction)
     }
 }

@@ -41,7 +41,7 @@ impl Network {
 
     /// Whether NAT gateways or a public load balancer need an internet gateway.
     #[must_use]
-    pub fn needs_internet_gateway(&self) -> bool {
+    pub(crate) fn needs_internet_gateway(&self) -> bool {
         !self.is_offline() || (self.has_load_balancer() && !self.is_internal())
     }
 
@@ -69,7 +69,7 @@ impl Network {
 
     /// Returns the load balancer's Route 53 name, if one is configured.
     #[must_use]
-    pub fn alias(&self) -> Option<Alias> {
+    pub(crate) fn alias(&self) -> Option<Alias> {
         Some(Alias { zone: self.draft.hosted_zone.clone()?, name: self.draft.domain.clone()? })
     }
 

@@ -76,7 +76,7 @@ impl GroupPolicy {
     ///
     /// # Errors
     /// Every row and waiver that is not valid.
-    pub fn parse(draft: &NetworkSpec) -> Result<Self, Vec<ValidationError>> {
+    pub(crate) fn parse(draft: &NetworkSpec) -> Result<Self, Vec<ValidationError>> {
         let mut errors = Vec::new();
         let denied = denied::parse_rows(draft, &mut errors, parse_row).concat();
         let waivers = waivers::parse(draft, &mut errors);
@@ -85,7 +85,7 @@ impl GroupPolicy {
 
     /// The policy in a cluster's specification, with its three groups under their names in AWS.
     #[must_use]
-    pub fn of(network: &Network) -> Self {
+    pub(crate) fn of(network: &Network) -> Self {
         // A `Network` is already validated, so parsing its rows again yields no errors.
         let mut denied = denied::parse_rows(network.draft(), &mut Vec::new(), parse_row).concat();
         for row in &mut denied {

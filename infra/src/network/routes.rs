@@ -10,13 +10,13 @@ use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
 /// The default quota is 50 routes per table, and the cluster needs a few itself.
-pub const MAX_ROUTES: usize = 40;
+pub(crate) const MAX_ROUTES: usize = 40;
 /// Id prefixes of the supported targets: peering connections, transit gateways and VPN gateways.
 const TARGET_PREFIXES: [&str; 3] = ["pcx-", "tgw-", "vgw-"];
 
 /// A route to a connected network.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExternalRoute {
+pub(crate) struct ExternalRoute {
     pub destination: Ipv4Net,
     /// Id of a peering connection, transit gateway or VPN gateway.
     pub target: String,

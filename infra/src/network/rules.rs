@@ -14,7 +14,7 @@ use crate::topology::layout::validation_error;
 
 /// A network ACL has 19 entries per direction by default, and up to 12 are built in. A separate check rejects rules
 /// whose entries do not fit.
-pub const MAX_EXTRA_RULES: usize = 8;
+pub(crate) const MAX_EXTRA_RULES: usize = 8;
 /// Shortest prefix that may reach the peer and gossip ports. A few wider blocks could cover the whole internet.
 const MIN_PEER_PORT_PREFIX: u8 = 8;
 /// AWS's limit on the length of a rule description.
@@ -74,7 +74,7 @@ pub enum ProtocolPorts {
 
 impl ProtocolPorts {
     /// ICMP "fragmentation needed", which path MTU discovery relies on.
-    pub const TOO_LARGE: Self = Self::Icmp(PortRange::TOO_LARGE);
+    pub(crate) const TOO_LARGE: Self = Self::Icmp(PortRange::TOO_LARGE);
 
     pub(super) const fn tcp(port: u16) -> Self {
         Self::Tcp(PortRange { from: port as i32, to: port as i32 })
@@ -86,7 +86,7 @@ impl ProtocolPorts {
 
     /// Returns the ports or the ICMP type and code, or `None` for all protocols.
     #[must_use]
-    pub const fn ports(self) -> Option<PortRange> {
+    pub(crate) const fn ports(self) -> Option<PortRange> {
         match self {
             Self::All => None,
             Self::Tcp(ports) | Self::Udp(ports) | Self::Icmp(ports) => Some(ports),

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::topology::{Ports, StorageEngine};
 
 /// The default AMI: the public SSM parameter for the latest Amazon Linux 2023.
-pub const DEFAULT_IMAGE: &str = "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64";
+pub(crate) const DEFAULT_IMAGE: &str = "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64";
 /// The load balancer's default TLS policy: TLS 1.2 and 1.3 with forward secrecy.
-pub const DEFAULT_TLS_POLICY: &str = "ELBSecurityPolicy-TLS13-1-2-2021-06";
+pub(crate) const DEFAULT_TLS_POLICY: &str = "ELBSecurityPolicy-TLS13-1-2-2021-06";
 
 /// The unvalidated specification of a cluster in AWS.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

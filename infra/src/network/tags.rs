@@ -11,7 +11,7 @@ use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
 /// AWS allows 50 tags per resource. The rest are left for kvctl and other tools.
-pub const MAX_TAGS: usize = 20;
+pub(crate) const MAX_TAGS: usize = 20;
 /// Tags that kvctl sets itself.
 const BUILT_IN_TAGS: [&str; 5] = ["Environment", "Project", MANAGED_BY, "Region", "Name"];
 /// Key prefixes reserved by AWS and kvctl.

@@ -12,7 +12,7 @@ use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
 /// Accepting more findings than this calls for a baseline file.
-pub const MAX_WAIVERS: usize = 100;
+pub(crate) const MAX_WAIVERS: usize = 100;
 /// The check whose waivers can name sources.
 const CHECK_WITH_SOURCES: &str = "KV-OPEN-005";
 const MAX_REASON_LENGTH: usize = 255;

@@ -33,7 +33,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use build::with_manager_tag;
-pub use comparison::{DuplicateResource, ExtraResource, MatchedResource, ResourceComparison};
+pub use comparison::ResourceComparison;
+pub(crate) use comparison::{DuplicateResource, ExtraResource, MatchedResource};
 pub use data_volume::{DataVolumes, UnprovenVolume};
 pub use differences::{DifferenceState, ResourceDifference};
 pub(crate) use matching::is_default_group;
@@ -41,8 +42,9 @@ pub use outage::Outage;
 pub use public_access::NewPublicAccess;
 pub use repair::ReplacementRequest;
 pub use role_upgrade::RoleUpgrade;
-pub use saved::{MAX_PLAN_BYTES, PlanLoadError, StalePlan};
-pub use summary::PlanSummary;
+#[cfg(test)]
+pub(crate) use saved::PlanLoadError;
+pub use saved::StalePlan;
 pub use transition::is_machine_of;
 pub use transition::{NodeTransition, TransitionState};
 pub use unattended::{NodeRepairs, RepairAction, RepairFacts};

@@ -7,7 +7,7 @@ use super::{FORMAT, Plan};
 use crate::observed::ObservedCluster;
 
 /// Maximum size of a saved plan. The largest cluster's plan is under 10 MiB.
-pub const MAX_PLAN_BYTES: usize = 64 * 1024 * 1024;
+pub(crate) const MAX_PLAN_BYTES: usize = 64 * 1024 * 1024;
 
 /// The reason that a saved plan cannot be loaded.
 #[derive(Debug, thiserror::Error)]

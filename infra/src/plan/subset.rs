@@ -11,7 +11,7 @@ impl Plan {
     /// Returns a plan of the `chosen` steps and their dependencies, with deletions as late as possible. Blockers are
     /// kept, and notes are dropped.
     #[must_use]
-    pub fn only(&self, chosen: &BTreeSet<StepId>) -> Self {
+    pub(crate) fn only(&self, chosen: &BTreeSet<StepId>) -> Self {
         let included = self.with_dependencies(chosen);
         let order = self.sort_deletions_last(&included);
 

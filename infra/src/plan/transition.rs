@@ -154,7 +154,8 @@ impl NodeTransition {
     ///
     /// # Errors
     /// The old and new zones do not fit in the VPC together.
-    pub fn interim(&self) -> Result<Network, Vec<ValidationError>> {
+    #[cfg(test)]
+    pub(crate) fn interim(&self) -> Result<Network, Vec<ValidationError>> {
         self.interim_with(ExistingResources::default())
     }
 

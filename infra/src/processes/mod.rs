@@ -16,7 +16,7 @@ use crate::topology::{NodeName, Topology, ZoneName};
 
 /// The age after which a node whose API does not respond is restarted. Recovering a large store takes seconds, so a
 /// minute without a response indicates a hang.
-pub const STARTUP_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const STARTUP_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The observed state of a local cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -171,7 +171,8 @@ impl ProcessPlan {
     }
 
     /// Returns the steps that start, stop or adopt a process.
-    pub fn changes(&self) -> impl Iterator<Item = &ProcessStep> {
+    #[cfg(test)]
+    pub(crate) fn changes(&self) -> impl Iterator<Item = &ProcessStep> {
         self.steps.iter().filter(|step| !matches!(step.action, ProcessAction::Keep | ProcessAction::Await))
     }
 }

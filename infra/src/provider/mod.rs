@@ -7,7 +7,7 @@
 #[cfg(feature = "aws")]
 pub mod aws;
 #[cfg(test)]
-pub mod fake;
+pub(crate) mod fake;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -70,13 +70,13 @@ const TERMINATED: &str = "terminated";
 impl CloudFailure {
     /// Returns the failure of a poll that finds that the cloud itself terminated the resource.
     #[must_use]
-    pub fn terminated(action: &str, reason: String) -> Self {
+    pub(crate) fn terminated(action: &str, reason: String) -> Self {
         Self { action: action.to_owned(), code: TERMINATED.to_owned(), message: reason, class: FailureClass::Gone }
     }
 
     /// Whether the cloud itself terminated the resource; see [`CloudFailure::terminated`].
     #[must_use]
-    pub fn is_termination(&self) -> bool {
+    pub(crate) fn is_termination(&self) -> bool {
         self.class == FailureClass::Gone && self.code == TERMINATED
     }
 }

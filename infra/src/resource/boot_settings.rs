@@ -23,7 +23,7 @@ pub struct BootSettings {
 impl BootSettings {
     /// Parses a user data script. Returns `None` if any setting is missing or invalid.
     #[must_use]
-    pub fn of_script(script: &str) -> Option<Self> {
+    pub(crate) fn of_script(script: &str) -> Option<Self> {
         let value = |name: &str| find_setting(script, name);
         let port = |name: &str| {
             let socket_address = value(name)?.trim_matches('"');
@@ -40,7 +40,7 @@ impl BootSettings {
 
     /// Formats the API, peer and gossip ports as one comma-separated value.
     #[must_use]
-    pub fn ports(&self) -> String {
+    pub(crate) fn ports(&self) -> String {
         format!("{}, {}, {}", self.api, self.peer, self.gossip)
     }
 }

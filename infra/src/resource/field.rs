@@ -31,7 +31,7 @@ pub enum FieldValue {
 impl FieldValue {
     /// Whether both values are known and unequal.
     #[must_use]
-    pub fn differs(&self, other: &Self) -> bool {
+    pub(crate) fn differs(&self, other: &Self) -> bool {
         self != other && *self != Self::Unknown && *other != Self::Unknown
     }
 

@@ -34,7 +34,7 @@ pub struct PortRange {
 impl PortRange {
     /// ICMP "fragmentation needed", for path MTU discovery. If it is blocked, senders keep retransmitting oversized
     /// packets.
-    pub const TOO_LARGE: Self = Self { from: 3, to: 4 };
+    pub(crate) const TOO_LARGE: Self = Self { from: 3, to: 4 };
 }
 
 impl fmt::Display for PortRange {

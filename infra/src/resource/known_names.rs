@@ -10,13 +10,13 @@ use super::Kind;
 
 /// Names of a cluster's security groups.
 #[must_use]
-pub fn group_names(cluster: &str) -> [String; 3] {
+pub(crate) fn group_names(cluster: &str) -> [String; 3] {
     ["nodes", "lb", "monitoring"].map(|role| format!("{cluster}-sg-{role}"))
 }
 
 /// Returns the kinds and names of the resources that only multi-zone clusters have and that are identified by name.
 #[must_use]
-pub fn multi_zone_names(cluster: &str) -> [(Kind, String); 2] {
+pub(crate) fn multi_zone_names(cluster: &str) -> [(Kind, String); 2] {
     [(Kind::TargetGroup, "tg-nodes"), (Kind::LoadBalancer, "alb")]
         .map(|(kind, rest)| (kind, format!("{cluster}-{rest}")))
 }

@@ -28,18 +28,17 @@ use serde::{Deserialize, Serialize};
 
 pub use alerts::*;
 pub use balancer::*;
-pub use boot_settings::BootSettings;
-pub use field::{FieldValue, OnChange, SpecField};
+pub(crate) use boot_settings::BootSettings;
+pub(crate) use field::{FieldValue, OnChange, SpecField};
 pub use firewall::*;
 pub use instances::*;
-pub use kind::{IdentifiedBy, Kind, Spec};
-pub use known_names::{group_names, multi_zone_names};
+pub(crate) use kind::IdentifiedBy;
+pub use kind::{Kind, Spec};
+pub(crate) use known_names::{group_names, multi_zone_names};
 pub use network::*;
 pub use services::*;
-pub use tags::{
-    ADDRESS_TAG, ALIAS_TAG, Alias, CLUSTER_TAG, ENDPOINTS_ROLE, FORMAT_PENDING, FORMAT_TAG, MANAGED_BY, ROLE_TAG,
-    SHARED_TAG, Tags,
-};
+pub(crate) use tags::{ADDRESS_TAG, ALIAS_TAG, Alias, ENDPOINTS_ROLE, SHARED_TAG};
+pub use tags::{CLUSTER_TAG, FORMAT_PENDING, FORMAT_TAG, MANAGED_BY, ROLE_TAG, Tags};
 
 /// Identifies a resource within a cluster by kind and role, for example `subnet/private-us-east-1a`.
 ///
@@ -130,7 +129,8 @@ pub struct DesiredResource {
 
 impl DesiredResource {
     /// Returns the resources that must exist first: the specification's references and [`DesiredResource::needs`].
-    pub fn dependencies(&self) -> impl Iterator<Item = ResourceKey> + '_ {
+    #[cfg(test)]
+    pub(crate) fn dependencies(&self) -> impl Iterator<Item = ResourceKey> + '_ {
         let named = self.spec.references().into_iter().filter_map(|reference| match reference {
             Reference::Key(key) => Some(key),
             Reference::Id(_) => None,

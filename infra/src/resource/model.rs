@@ -52,13 +52,13 @@ impl ReferenceVisitor<'_> {
 impl Spec {
     /// Returns the comparable fields. All specifications of a kind have the same fields in the same order.
     #[must_use]
-    pub fn fields(&self) -> Vec<SpecField> {
+    pub(crate) fn fields(&self) -> Vec<SpecField> {
         self.model().fields()
     }
 
     /// Returns the specification's distinct references to other resources.
     #[must_use]
-    pub fn references(&self) -> BTreeSet<Reference> {
+    pub(crate) fn references(&self) -> BTreeSet<Reference> {
         let references_in = |field: SpecField| match field.value {
             FieldValue::Reference(reference) => BTreeSet::from([reference]),
             FieldValue::References(references) => references,
@@ -88,7 +88,7 @@ impl Spec {
     /// Returns the resource that contains one with [`super::IdentifiedBy::Content`] and determines its
     /// ownership.
     #[must_use]
-    pub fn parent(&self) -> Option<&Reference> {
+    pub(crate) fn parent(&self) -> Option<&Reference> {
         self.parent_with_kind().map(|(_, parent)| parent)
     }
 
@@ -116,7 +116,7 @@ impl Spec {
     ///
     /// Examples: `private-us-east-1a/0.0.0.0/0` for a route, `nodes/in/tcp/7946/nodes` for a rule.
     #[must_use]
-    pub fn derived_role(&self) -> Option<String> {
+    pub(crate) fn derived_role(&self) -> Option<String> {
         self.model().derived_role()
     }
 }

@@ -40,7 +40,7 @@ pub struct Role {
 
 impl Role {
     /// The observed `boundary` of a role that has none.
-    pub const UNBOUNDED: &str = "none";
+    pub(crate) const UNBOUNDED: &str = "none";
     /// The name of the inline policy for the nodes' metrics job.
     pub(crate) const METRICS_POLICY: &str = "publish-metrics";
 

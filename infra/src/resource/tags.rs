@@ -13,13 +13,13 @@ pub const CLUSTER_TAG: &str = "kvstore:cluster";
 /// Names the resource's role in the cluster. Together with the kind, this is its [`super::ResourceKey`].
 pub const ROLE_TAG: &str = "kvstore:role";
 /// The role of the security group of the interface endpoints.
-pub const ENDPOINTS_ROLE: &str = "endpoints";
+pub(crate) const ENDPOINTS_ROLE: &str = "endpoints";
 /// Added to the description of an existing VPC if another account owns it. It is never sent to AWS.
-pub const SHARED_TAG: &str = "kvstore:shared";
+pub(crate) const SHARED_TAG: &str = "kvstore:shared";
 /// Set on a node's private key: the private address of the only instance that may read it.
-pub const ADDRESS_TAG: &str = "kvstore:address";
+pub(crate) const ADDRESS_TAG: &str = "kvstore:address";
 /// Set on the load balancer to locate its [`Alias`], because Route 53 records cannot be tagged.
-pub const ALIAS_TAG: &str = "kvstore:alias";
+pub(crate) const ALIAS_TAG: &str = "kvstore:alias";
 /// On a data volume from its creation until its node has formatted it, with the value [`FORMAT_PENDING`].
 ///
 /// It permits erasing the volume, so only the call that creates a volume sets it. It is never among the desired tags:
@@ -45,14 +45,14 @@ pub struct Alias {
 impl Alias {
     /// Parses the alias from a load balancer's tags.
     #[must_use]
-    pub fn of_tags(tags: &Tags) -> Option<Self> {
+    pub(crate) fn of_tags(tags: &Tags) -> Option<Self> {
         let (zone, name) = tags.get(ALIAS_TAG)?.split_once('/')?;
         Some(Self { zone: zone.to_owned(), name: name.to_owned() })
     }
 
     /// Compares host names, ignoring case and the trailing dot that Route 53 adds.
     #[must_use]
-    pub fn same_host(one: &str, other: &str) -> bool {
+    pub(crate) fn same_host(one: &str, other: &str) -> bool {
         one.trim_end_matches('.').eq_ignore_ascii_case(other.trim_end_matches('.'))
     }
 }

@@ -43,7 +43,7 @@ pub type AclAssociationIds = BTreeMap<String, String>;
 
 /// A Terraform resource that represents a model resource or a part of one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TerraformAddress {
+pub(crate) struct TerraformAddress {
     /// The resource's key in kvctl's model.
     pub key: ResourceKey,
     /// The resource's Terraform address, for example `module.vpc.aws_subnet.private["us-east-1a"]`.
@@ -90,13 +90,14 @@ pub struct ResourceImport {
 impl TerraformAddress {
     /// Whether Terraform's AWS provider can import the resource.
     #[must_use]
-    pub fn is_importable(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_importable(&self) -> bool {
         self.import != ImportIdFormat::Never
     }
 
     /// Returns the import id of an observed resource, or `None` if it is of another kind or cannot be imported.
     #[must_use]
-    pub fn import_id(&self, found: &ObservedResource, acl_associations: &AclAssociationIds) -> Option<String> {
+    pub(crate) fn import_id(&self, found: &ObservedResource, acl_associations: &AclAssociationIds) -> Option<String> {
         match (&self.import, &found.spec) {
             (ImportIdFormat::Never, _) => None,
             (ImportIdFormat::Id, _) => Some(found.id.clone()),
@@ -134,7 +135,7 @@ pub(super) fn is_in_state(address: &str, state_contains: impl Fn(&str) -> bool) 
 
 /// Returns the Terraform resources for a desired resource: the main one first, then its parts.
 #[must_use]
-pub fn terraform_addresses(resource: &DesiredResource) -> Vec<TerraformAddress> {
+pub(crate) fn terraform_addresses(resource: &DesiredResource) -> Vec<TerraformAddress> {
     let address = main_address(&resource.key.role, &resource.spec);
     let import = main_import_format(&resource.spec);
     let parts = part_addresses(resource);
@@ -319,7 +320,7 @@ fn keyed_address(resource: &str, key: &str) -> String {
 
 /// Returns an import for every desired resource that exists, sorted by address.
 #[must_use]
-pub fn resource_imports(
+pub(crate) fn resource_imports(
     compared: &ResourceComparison<'_>,
     acl_associations: &AclAssociationIds,
 ) -> Vec<ResourceImport> {

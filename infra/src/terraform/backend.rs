@@ -7,7 +7,7 @@ use crate::network::Network;
 use crate::resource::Tags;
 
 /// Appended to the state's key to form the lock's key.
-pub const LOCK_SUFFIX: &str = ".tflock";
+pub(crate) const LOCK_SUFFIX: &str = ".tflock";
 
 /// The S3 location of a cluster's Terraform state.
 #[derive(Debug, Clone, PartialEq, Eq)]

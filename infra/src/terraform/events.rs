@@ -42,13 +42,6 @@ pub struct ChangeCounts {
     pub import: u64,
 }
 
-impl ChangeCounts {
-    #[must_use]
-    pub const fn total(self) -> u64 {
-        self.add.saturating_add(self.change).saturating_add(self.remove).saturating_add(self.import)
-    }
-}
-
 /// The phase of an operation on a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]

@@ -71,7 +71,7 @@ impl LockInfo {
 
     /// Returns the operation's short name, for example `apply`.
     #[must_use]
-    pub fn operation_word(&self) -> String {
+    pub(crate) fn operation_word(&self) -> String {
         let word = self.operation.strip_prefix("OperationType").unwrap_or(&self.operation).to_lowercase();
         if word.is_empty() { "something".to_owned() } else { word }
     }

@@ -22,13 +22,13 @@ mod replacements;
 mod takeover;
 mod variables;
 
-pub use addresses::{
-    AclAssociationIds, NOT_IMPORTED, ResourceImport, TerraformAddress, resource_imports, terraform_addresses,
-};
+#[cfg(test)]
+pub(crate) use addresses::terraform_addresses;
+pub use addresses::{AclAssociationIds, NOT_IMPORTED};
 pub use adoption::{
     AdoptionInputs, AdoptionRefusal, KVCTL, Step as AdoptionStep, TERRAFORM, plan_move_to_kvctl, plan_move_to_terraform,
 };
-pub use backend::{LOCK_SUFFIX, StateBackend};
+pub use backend::StateBackend;
 pub use changes::{ChangeAction, ChangesError, TerraformChanges, TerraformResourceChange};
 pub use events::{ChangeCounts, Diagnostic, DiagnosticSeverity, MAX_LINE_BYTES, TerraformEvent, TerraformPhase, parse};
 pub use foreign_tags::{find_blocking_tags, find_foreign_tag_keys};
@@ -38,5 +38,5 @@ pub use orphans::find_replaced_by_hand;
 pub use repair_scope::RepairScope;
 pub use replacements::instances_to_replace;
 pub use replacements::is_machine_address;
-pub use takeover::{Takeover, TakeoverError, TakeoverViolation};
+pub use takeover::{Takeover, TakeoverViolation};
 pub use variables::{ArtifactFile, CertificateFiles, TerraformInputs, build_variables, secret_paths};

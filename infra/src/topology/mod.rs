@@ -16,16 +16,17 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use serde::{Deserialize, Serialize};
 
-pub use certificates::ApiCertificateSpec;
+pub(crate) use certificates::ApiCertificateSpec;
 pub(crate) use certificates::CERTIFICATE_DAYS;
-pub use name::{ClusterName, NameError, NodeName, ZoneName};
+pub(crate) use name::NameError;
+pub use name::{ClusterName, NodeName, ZoneName};
 
 /// The reference network has room for six private and six public subnets.
-pub const MAX_ZONES: usize = 6;
+pub(crate) const MAX_ZONES: usize = 6;
 /// Keeps the last address octet within 1 to 254, and the full mesh of peers small.
-pub const MAX_NODES_PER_ZONE: u8 = 32;
+pub(crate) const MAX_NODES_PER_ZONE: u8 = 32;
 /// Allows a quorum of 4 out of 7. More replicas only add latency.
-pub const MAX_REPLICAS: u8 = 7;
+pub(crate) const MAX_REPLICAS: u8 = 7;
 /// A partition number has 16 bits, and every epoch lists all partitions.
 pub const MAX_PARTITIONS: u32 = 4096;
 
@@ -81,7 +82,7 @@ pub enum StorageEngine {
 impl StorageEngine {
     /// Returns the spelling used in cluster.yaml and in the daemon's settings.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Sled => "sled",
             Self::Fjall => "fjall",
@@ -90,7 +91,7 @@ impl StorageEngine {
 
     /// The default is never serialized, so that state files and settings of release 0.1.0 stay unchanged.
     #[must_use]
-    pub fn is_default(&self) -> bool {
+    pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }
 

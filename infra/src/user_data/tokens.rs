@@ -7,7 +7,7 @@
 use sha2::{Digest, Sha256};
 
 /// The size limit of a standard-tier parameter.
-pub const MAX_PARAMETER_BYTES: usize = 4096;
+pub(crate) const MAX_PARAMETER_BYTES: usize = 4096;
 /// The prefix of the continuation comment. `machine.sh` and kvctl's instance script search for it.
 const CONTINUATION_PREFIX: &str = "# continued in ";
 /// The space reserved for the continuation comment; enough for 999 parts.
@@ -17,13 +17,13 @@ const DIGEST_BYTES: usize = 8;
 
 /// Returns the parameter name of the part with this 0-based index. `first` is the name of part 0.
 #[must_use]
-pub fn part_name(first: &str, index: usize) -> String {
+pub(crate) fn part_name(first: &str, index: usize) -> String {
     if index == 0 { first.to_owned() } else { format!("{first}-{}", index + 1) }
 }
 
 /// Whether `name` is a continuation of the list whose first parameter is `first`.
 #[must_use]
-pub fn is_further_part(first: &str, name: &str) -> bool {
+pub(crate) fn is_further_part(first: &str, name: &str) -> bool {
     let number = name.strip_prefix(first).and_then(|rest| rest.strip_prefix('-'));
     number.is_some_and(|number| !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit()))
 }

@@ -53,26 +53,26 @@ pub struct FindingSubject {
 impl FindingSubject {
     /// Describes an observed resource.
     #[must_use]
-    pub fn of(found: &ObservedResource) -> Self {
+    pub(crate) fn of(found: &ObservedResource) -> Self {
         Self { kind: Some(found.kind()), id: found.id.clone(), name: found.name.clone() }
     }
 
     /// Describes an observed resource, using `name` if it has lost its own.
     #[must_use]
-    pub fn named(found: &ObservedResource, name: &str) -> Self {
+    pub(crate) fn named(found: &ObservedResource, name: &str) -> Self {
         let name = if found.name.is_empty() { name } else { &found.name };
         Self { name: name.to_owned(), ..Self::of(found) }
     }
 
     /// Describes a desired resource that exists.
     #[must_use]
-    pub fn kept(kept: &MatchedResource<'_>) -> Self {
+    pub(crate) fn kept(kept: &MatchedResource<'_>) -> Self {
         Self::named(kept.found, &kept.resource.name)
     }
 
     /// Describes a desired resource that does not exist.
     #[must_use]
-    pub fn missing(resource: &DesiredResource) -> Self {
+    pub(crate) fn missing(resource: &DesiredResource) -> Self {
         Self { kind: Some(resource.key.kind), id: "(missing)".to_owned(), name: resource.name.clone() }
     }
 }
@@ -117,7 +117,7 @@ impl Witness {
 
     /// Describes a packet that is not yet traced end to end. `passes` is whether the finding's subject allows it.
     #[must_use]
-    pub fn of(packet: Packet, passes: bool) -> Self {
+    pub(crate) fn of(packet: Packet, passes: bool) -> Self {
         let protocol = match packet.protocol {
             packets::TCP => "tcp".to_owned(),
             packets::UDP => "udp".to_owned(),

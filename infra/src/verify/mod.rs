@@ -31,7 +31,9 @@ mod xml;
 use std::collections::BTreeSet;
 
 use layers::delivery::Fate;
-pub use layers::paths::{FlowBlockage, NetworkLayer, ReachabilityRow, reachability_matrix};
+pub use layers::paths::reachability_matrix;
+#[cfg(test)]
+pub(crate) use layers::paths::{NetworkLayer, ReachabilityRow};
 
 use self::check::{Check, CheckContext, FindingCache, Topic};
 use self::defects::UndeterminedReason;
@@ -53,11 +55,6 @@ pub fn checks() -> impl Iterator<Item = &'static Check> {
 #[must_use]
 pub fn plan_drift_repair(desired: &[DesiredResource], snapshot: &Snapshot) -> Plan {
     Plan::between(&with_observed_manager(desired, &snapshot.observed), &snapshot.observed)
-}
-
-/// Returns all checks, plus the expired-waiver check, which a report can also name.
-pub fn explainable_checks() -> impl Iterator<Item = &'static Check> {
-    checks().chain(std::iter::once(&waive::EXPIRED))
 }
 
 /// Runs the AWS cluster checks in the given topics.

@@ -193,7 +193,7 @@ impl Snapshot {
 impl Surroundings {
     /// Whether the snapshot has this query's result.
     #[must_use]
-    pub const fn was_taken(&self, query: SnapshotQuery) -> bool {
+    pub(crate) const fn was_taken(&self, query: SnapshotQuery) -> bool {
         match query {
             SnapshotQuery::Interfaces => self.interfaces.is_some(),
             SnapshotQuery::PrefixLists => self.prefix_lists.is_some(),
@@ -205,13 +205,14 @@ impl Surroundings {
 
     /// Returns the error if this query was denied.
     #[must_use]
-    pub fn refused(&self, query: SnapshotQuery) -> Option<&UnseenQuery> {
+    #[cfg(test)]
+    pub(crate) fn refused(&self, query: SnapshotQuery) -> Option<&UnseenQuery> {
         self.unseen.iter().find(|unseen| unseen.query == query)
     }
 
     /// Resolves a CIDR or prefix list peer to addresses. Returns `None` for a group or an unknown list.
     #[must_use]
-    pub fn addresses_of(&self, peer: &Peer) -> Option<Vec<IpNet>> {
+    pub(crate) fn addresses_of(&self, peer: &Peer) -> Option<Vec<IpNet>> {
         match peer {
             Peer::Cidr(cidr) => Some(vec![cidr.parse().ok()?]),
             Peer::PrefixList(id) => self.prefix_lists.as_ref()?.get(id).cloned(),

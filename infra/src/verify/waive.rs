@@ -12,7 +12,7 @@ use crate::verify::finding::{
 };
 
 /// The check that reports expired waivers. It is not in [`super::checks`], because it does not examine the network.
-pub const EXPIRED: Check = Check {
+pub(crate) const EXPIRED: Check = Check {
     id: "KV-WAIVER-001",
     topic: Topic::Cluster,
     severity: Severity::Medium,

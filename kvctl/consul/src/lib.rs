@@ -25,5 +25,5 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use metadata::{InvalidSessionPrefix, SessionPrefix};
-pub use server::{ProxySettings, TaskPanicked, serve};
+pub use metadata::SessionPrefix;
+pub use server::{ProxySettings, serve};

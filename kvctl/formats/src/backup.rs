@@ -374,7 +374,8 @@ impl KeySummary {
 ///
 /// # Errors
 /// See [`Error`].
-pub fn verify(bytes: &[u8]) -> Result<(BackupHeader, ChecksumLine), Error> {
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) fn verify(bytes: &[u8]) -> Result<(BackupHeader, ChecksumLine), Error> {
     let mut reader = BackupReader::open(Box::new(bytes), &Identities::default())?;
     while reader.next_key()?.is_some() {}
     Ok((reader.head, reader.checker.end.ok_or(Error::NotBackup)?))

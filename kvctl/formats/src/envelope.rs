@@ -189,7 +189,10 @@ pub enum UnpackError {
 ///
 /// # Errors
 /// See [`UnpackError`]. Corruption further on is an error of the returned reader.
-pub fn unpack<'a>(mut source: Box<dyn Read + 'a>, identities: &Identities) -> Result<Box<dyn Read + 'a>, UnpackError> {
+pub(crate) fn unpack<'a>(
+    mut source: Box<dyn Read + 'a>,
+    identities: &Identities,
+) -> Result<Box<dyn Read + 'a>, UnpackError> {
     const MAX_MAGIC_BYTES: u64 = 32;
 
     for _ in 0..=MAX_LAYERS {

@@ -79,7 +79,7 @@ pub(crate) fn sanitize_cluster_name(name: &str) -> String {
 
 /// Returns a readable part of a prefix and its hash, such as `shop-1a2b3c4d`, or `None` for the empty prefix.
 #[must_use]
-pub fn prefix_tag(prefix: &[u8]) -> Option<String> {
+pub(crate) fn prefix_tag(prefix: &[u8]) -> Option<String> {
     if prefix.is_empty() {
         return None;
     }

@@ -29,7 +29,8 @@ pub struct RetentionPlan<'a, 'new> {
 
 /// The backups to delete, oldest first, so that at least `keep` good ones remain with the new one.
 #[must_use]
-pub fn expired_backups<'a>(entries: &'a [BackupEntry], new: &BackupEntry, keep: usize) -> Vec<&'a BackupEntry> {
+#[cfg(test)]
+pub(crate) fn expired_backups<'a>(entries: &'a [BackupEntry], new: &BackupEntry, keep: usize) -> Vec<&'a BackupEntry> {
     plan(entries, new, keep).expired
 }
 
@@ -47,7 +48,8 @@ pub fn exclusion_reason(entry: &BackupEntry) -> Option<&'static str> {
     }
 }
 
-/// Like [`expired_backups`], but also returns the reasons why more than `keep` backups stay.
+/// Returns the backups to delete, oldest first, so that at least `keep` good ones remain with the new one. It also gives
+/// the reasons why more stay.
 #[must_use]
 pub fn plan<'a: 'new, 'new>(
     entries: &'a [BackupEntry],

@@ -205,7 +205,7 @@ impl Connection {
     ///
     /// # Errors
     /// See [`LoadFailure`]. After any failure except `Status`, the caller must reconnect.
-    pub async fn put(&mut self, path: &str, value: Bytes) -> Result<(), LoadFailure> {
+    pub(crate) async fn put(&mut self, path: &str, value: Bytes) -> Result<(), LoadFailure> {
         let (status, _) = self.send(Method::PUT, path, value, drain_body).await?;
         if status.is_success() { Ok(()) } else { Err(LoadFailure::Status(status.as_u16())) }
     }
@@ -214,7 +214,7 @@ impl Connection {
     ///
     /// # Errors
     /// See [`Connection::put`].
-    pub async fn delete(&mut self, path: &str) -> Result<(), LoadFailure> {
+    pub(crate) async fn delete(&mut self, path: &str) -> Result<(), LoadFailure> {
         let (status, _) = self.send(Method::DELETE, path, Bytes::new(), drain_body).await?;
         if status.is_success() { Ok(()) } else { Err(LoadFailure::Status(status.as_u16())) }
     }
@@ -223,7 +223,7 @@ impl Connection {
     ///
     /// # Errors
     /// See [`LoadFailure`]. After any failure except `Status` and `WrongValue`, the caller must reconnect.
-    pub async fn get(&mut self, path: &str, length: usize) -> Result<(), LoadFailure> {
+    pub(crate) async fn get(&mut self, path: &str, length: usize) -> Result<(), LoadFailure> {
         let (status, body_length) = self.send(Method::GET, path, Bytes::new(), drain_body).await?;
         match status {
             StatusCode::OK if body_length == length => Ok(()),

@@ -42,7 +42,7 @@ impl KeyChooser {
     }
 
     /// Returns the index of the next key.
-    pub fn next(&self, rng: &mut impl RngExt) -> u64 {
+    pub(crate) fn next(&self, rng: &mut impl RngExt) -> u64 {
         match &self.zipf {
             None => rng.random_range(0..self.count),
             // A multiplication by an odd constant (Fibonacci hashing) scatters neighbouring ranks.

@@ -36,10 +36,10 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    pub const ALL: [Self; 4] = [Self::Get, Self::Put, Self::CompareAndSet, Self::Increment];
+    pub(crate) const ALL: [Self; 4] = [Self::Get, Self::Put, Self::CompareAndSet, Self::Increment];
 
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
             Self::Put => "put",

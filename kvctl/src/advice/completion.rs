@@ -7,7 +7,7 @@ use clap::{Arg, Command};
 
 /// The kind of name to complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CompletionKind {
+pub(crate) enum CompletionKind {
     Context,
     Cluster,
     /// A node of the chosen cluster.

@@ -50,13 +50,13 @@ pub struct FoundCommand {
 impl FoundCommand {
     /// Whether this long option is present.
     #[must_use]
-    pub fn has(&self, option: &str) -> bool {
+    pub(crate) fn has(&self, option: &str) -> bool {
         self.options.iter().any(|given| given == option)
     }
 
     /// Whether the subcommand accepts this long option.
     #[must_use]
-    pub fn takes(&self, option: &str) -> bool {
+    pub(crate) fn takes(&self, option: &str) -> bool {
         self.accepted_options.contains(&option)
     }
 

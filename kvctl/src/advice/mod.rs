@@ -15,16 +15,16 @@ use parking_lot::Mutex;
 
 pub use additions::HintEnvironment;
 use additions::HintSituation;
-pub use completion::CompletionKind;
+pub(crate) use completion::CompletionKind;
 pub(crate) use completion::infer_completion_kind;
-pub use find::{ClusterSelection, FoundCommand, find_commands};
+pub use find::{FoundCommand, find_commands};
 
 use crate::context::selection::{Selection, SelectionInput, TargetSource, select};
 use crate::context::{AwsLocation, Contexts};
 use crate::error::CommandError;
 
 /// Returns kvctl's command line grammar. It is passed in, because `cli` depends on every command.
-pub type Grammar = fn() -> &'static clap::Command;
+pub(crate) type Grammar = fn() -> &'static clap::Command;
 
 /// The options that a suggested command needs to refer to the same cluster as this invocation.
 #[derive(Debug, Clone)]
@@ -106,7 +106,7 @@ impl HintCompleter {
 
     /// Like [`Self::complete`], for a text about the given cluster.
     #[must_use]
-    pub fn complete_for(&self, cluster: Option<&str>, text: &str) -> String {
+    pub(crate) fn complete_for(&self, cluster: Option<&str>, text: &str) -> String {
         let has_nothing_to_add = self.environment.options.is_empty() && cluster.is_none();
         if has_nothing_to_add || !text.contains("kvctl ") {
             return text.to_owned();
@@ -168,25 +168,15 @@ impl HintCompleter {
 impl CommandError {
     /// Adds this invocation's options to the kvctl commands in the error; see [`HintCompleter`].
     #[must_use]
-    pub fn complete(self, caller: &HintCompleter) -> Self {
+    pub(crate) fn complete(self, caller: &HintCompleter) -> Self {
         self.map_text(|text| caller.complete(text))
     }
 }
 
 /// Quotes a path for a shell.
 #[must_use]
-pub fn quote_path(path: &Path) -> String {
+pub(crate) fn quote_path(path: &Path) -> String {
     crate::shell::shell_quote(&path.to_string_lossy())
-}
-
-impl HintCompleter {
-    pub fn means(&self, cluster: &str) {
-        self.set_cluster(cluster);
-    }
-
-    pub fn describes(&self, option: (&'static str, String)) {
-        self.set_spec_option(option);
-    }
 }
 
 #[cfg(test)]

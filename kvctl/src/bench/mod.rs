@@ -8,7 +8,8 @@
 //! `usage` measures the nodes' processes, and `report` presents the results. `runner::bench` executes a benchmark.
 
 pub mod failover;
-pub mod report;
-pub mod usage;
+pub(crate) mod report;
+pub(crate) mod usage;
 
-pub use load::{connection, keys};
+pub use load::connection;
+pub(crate) use load::keys;

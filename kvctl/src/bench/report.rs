@@ -14,7 +14,7 @@ use crate::ui::table::{draw_table, format_bytes};
 
 /// The results of one benchmark run.
 #[derive(Debug, Clone, Serialize)]
-pub struct BenchRun {
+pub(crate) struct BenchRun {
     pub connections: usize,
     pub mix: String,
     /// Value size in bytes.
@@ -40,7 +40,7 @@ pub struct BenchRun {
 
 /// Latencies of operations that succeeded, in microseconds.
 #[derive(Debug, Clone, Serialize)]
-pub struct LatencySummary {
+pub(crate) struct LatencySummary {
     pub count: u64,
     pub p50: f64,
     pub p90: f64,
@@ -51,7 +51,7 @@ pub struct LatencySummary {
 
 /// Longest times without a success, in milliseconds.
 #[derive(Debug, Clone, Serialize)]
-pub struct LongestGaps {
+pub(crate) struct LongestGaps {
     /// The longest time without a success on any single connection.
     pub of_one_connection: f64,
     /// Per endpoint: the longest gap across all connections to the other endpoints.
@@ -60,7 +60,7 @@ pub struct LongestGaps {
 
 /// The resource usage of all nodes.
 #[derive(Debug, Clone, Serialize)]
-pub struct ServerUsageReport {
+pub(crate) struct ServerUsageReport {
     /// CPU time per operation in microseconds, summed over all nodes.
     pub micros_per_operation: f64,
     pub nodes: Vec<NodeUsageReport>,
@@ -68,7 +68,7 @@ pub struct ServerUsageReport {
 
 /// The resource usage of one node.
 #[derive(Debug, Clone, Serialize)]
-pub struct NodeUsageReport {
+pub(crate) struct NodeUsageReport {
     pub name: String,
     /// CPU time divided by elapsed time.
     pub cores: f64,
@@ -80,7 +80,7 @@ impl BenchRun {
     /// Builds the report of a run. The CPU times of the nodes and of the client include the warm-up.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
-    pub fn new(
+    pub(crate) fn new(
         plan: &LoadPlan,
         endpoints: &[String],
         measured: &LoadMeasurements,
@@ -151,7 +151,7 @@ const COLUMNS: usize = 11;
 
 /// Renders the runs as a table, followed by their errors and the nodes' resource usage.
 #[must_use]
-pub fn render(runs: &[BenchRun]) -> String {
+pub(crate) fn render(runs: &[BenchRun]) -> String {
     let mut text = latency_table(runs);
 
     for run in runs {

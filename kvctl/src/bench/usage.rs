@@ -11,13 +11,13 @@ use crate::provider::local::process::{ProcessRecord, ProcessStatus};
 
 /// The resource usage of the node processes at one moment.
 #[derive(Debug, Clone)]
-pub struct UsageSnapshot {
+pub(crate) struct UsageSnapshot {
     nodes: Vec<(String, ProcessRecord, Stat)>,
 }
 
 /// The resource usage of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProcessUsage {
+pub(crate) struct ProcessUsage {
     pub node: String,
     /// The CPU time that the node's process used.
     pub processor: Duration,
@@ -28,7 +28,7 @@ pub struct ProcessUsage {
 impl UsageSnapshot {
     /// Samples the processes that are running.
     #[must_use]
-    pub fn take(records: &[(String, ProcessRecord)]) -> Self {
+    pub(crate) fn take(records: &[(String, ProcessRecord)]) -> Self {
         let observe = |(name, record): &(String, ProcessRecord)| {
             if !matches!(record.presence(), ProcessStatus::Runs { .. }) {
                 return None;
@@ -41,7 +41,7 @@ impl UsageSnapshot {
 
     /// Returns the usage since the snapshot. Omits nodes that have exited or restarted since then.
     #[must_use]
-    pub fn spent(&self) -> Vec<ProcessUsage> {
+    pub(crate) fn spent(&self) -> Vec<ProcessUsage> {
         let spent = |(name, record, before): &(String, ProcessRecord, Stat)| {
             let after = proc_files::stat(record.pid).filter(|after| after.starttime == before.starttime)?;
             let processor = cpu_time(&after).saturating_sub(cpu_time(before));
@@ -54,7 +54,7 @@ impl UsageSnapshot {
 
 /// Returns the CPU time of this process so far.
 #[must_use]
-pub fn own_cpu_time() -> Duration {
+pub(crate) fn own_cpu_time() -> Duration {
     proc_files::stat("self").map_or(Duration::ZERO, |stat| cpu_time(&stat))
 }
 

@@ -2,8 +2,6 @@
 //!
 //! Commands build them from their flags. Nothing here knows clap.
 
-#![cfg_attr(not(feature = "aws"), expect(dead_code, reason = "some options apply only to AWS"))]
-
 use std::path::PathBuf;
 use std::time::Duration;
 

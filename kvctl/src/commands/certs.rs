@@ -4,7 +4,7 @@
 
 use crate::cluster::credentials::{renewal, trust};
 use crate::cluster::dispatch::{ClusterHandle, Target};
-pub use crate::cluster::health::certificates::{CertificateExpiry, WARN_DAYS, read_expiries};
+pub(crate) use crate::cluster::health::certificates::{CertificateExpiry, WARN_DAYS};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;

@@ -42,7 +42,7 @@ pub struct CompleteArgs {
 ///
 /// # Errors
 /// Standard output failed.
-pub fn run(session: &Session, completions: &CompletionsArgs) -> Result<Exit, CommandError> {
+pub(crate) fn run(session: &Session, completions: &CompletionsArgs) -> Result<Exit, CommandError> {
     let mut text = Vec::new();
     clap_complete::generate(completions.shell, &mut Cli::command(), "kvctl", &mut text);
     session.ui.bytes(add_dynamic_completion(completions.shell, &String::from_utf8_lossy(&text)).as_bytes())?;
@@ -85,7 +85,7 @@ fn add_dynamic_completion(shell: clap_complete::Shell, text: &str) -> String {
 ///
 /// # Errors
 /// Standard output cannot be written. Lookup errors are ignored.
-pub async fn complete(session: &Session, complete: &CompleteArgs) -> Result<Exit, CommandError> {
+pub(crate) async fn complete(session: &Session, complete: &CompleteArgs) -> Result<Exit, CommandError> {
     let Some((kind, typed_context)) = infer_completion_kind(crate::cli::grammar(), &complete.words) else {
         return Ok(Exit::Ok);
     };

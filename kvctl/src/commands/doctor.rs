@@ -18,7 +18,7 @@ pub struct DoctorArgs {}
 ///
 /// # Errors
 /// The clusters in the state directory cannot be listed.
-pub async fn run(session: &Session, _doctor: &DoctorArgs) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, _doctor: &DoctorArgs) -> Result<Exit, CommandError> {
     let checks = dispatch::run_doctor_checks(session, |client| Box::pin(tfstate::check_state_sizes(client))).await?;
     show(session, &checks)
 }

@@ -23,7 +23,7 @@ pub struct ExplainArgs {
 ///
 /// # Errors
 /// No check has that id.
-pub fn run(session: &Session, explain: &ExplainArgs) -> Result<Exit, CommandError> {
+pub(crate) fn run(session: &Session, explain: &ExplainArgs) -> Result<Exit, CommandError> {
     match &explain.id {
         Some(id) => explain_check(session, id)?,
         None => list_checks(session, &explanations())?,

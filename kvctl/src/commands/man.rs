@@ -23,7 +23,7 @@ pub struct ManArgs {
 ///
 /// # Errors
 /// A page cannot be written.
-pub fn run(session: &Session, man: &ManArgs) -> Result<Exit, CommandError> {
+pub(crate) fn run(session: &Session, man: &ManArgs) -> Result<Exit, CommandError> {
     let failed = |error: std::io::Error| CommandError::failed("cannot write the man page").because(&error);
     if let Some(dir) = &man.to {
         std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir)).map_err(failed)?;

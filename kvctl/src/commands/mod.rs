@@ -6,31 +6,31 @@ pub mod aws;
 pub mod bench;
 pub mod certs;
 pub mod cluster;
-pub mod compact;
+pub(crate) mod compact;
 pub mod compare;
-pub mod completions;
-pub mod consul_proxy;
+pub(crate) mod completions;
+pub(crate) mod consul_proxy;
 pub mod context;
-pub mod dashboard;
-pub mod doctor;
-pub mod drill;
-pub mod explain;
-pub mod helm_hook;
-pub mod inventory;
+pub(crate) mod dashboard;
+pub(crate) mod doctor;
+pub(crate) mod drill;
+pub(crate) mod explain;
+pub(crate) mod helm_hook;
+pub(crate) mod inventory;
 
 pub mod kv;
-pub mod lock;
+pub(crate) mod lock;
 pub mod logs;
-pub mod man;
-pub mod monitoring;
+pub(crate) mod man;
+pub(crate) mod monitoring;
 pub mod node;
 pub(crate) mod properties;
-pub mod repair;
-pub mod ring;
-pub mod rolling_restart;
-pub mod terraform;
-pub mod tfstate;
-pub mod token;
+pub(crate) mod repair;
+pub(crate) mod ring;
+pub(crate) mod rolling_restart;
+pub(crate) mod terraform;
+pub(crate) mod tfstate;
+pub(crate) mod token;
 pub mod verify;
 
 use self::properties::{CommandProperties, Preparation};
@@ -126,7 +126,7 @@ pub fn is_read_only_command(command: &Command) -> bool {
 
 /// Replaces this process with the daemon. Returns only on failure.
 #[must_use]
-pub fn detach(command: &Detach) -> CommandError {
+pub(crate) fn detach(command: &Detach) -> CommandError {
     let error = process::detach(&command.program, &command.arguments);
     CommandError::failed(format!("cannot execute {}", command.program.display())).because(&error)
 }

@@ -10,7 +10,7 @@ use crate::rolling::driver::{ActionError, RollDriver};
 
 /// A fault to inject into a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DrillFault {
+pub(crate) enum DrillFault {
     /// The node is killed without warning, as in a power loss.
     Crash,
     /// The node is isolated from all other nodes, and keeps its in-memory state.
@@ -20,7 +20,7 @@ pub enum DrillFault {
 }
 
 /// Injects faults into a provider's nodes, and reverts them.
-pub trait FaultInjector: RollDriver {
+pub(crate) trait FaultInjector: RollDriver {
     /// Injects the fault into all `nodes` at once, and returns a description of it. `duration` is the planned duration.
     /// Remote nodes repair themselves some time after that, in case kvctl never does.
     fn break_nodes(

@@ -4,7 +4,7 @@
 //! fault, and `verdict` evaluates it. These are pure, and `runner::drill` executes them. A drill takes nodes down, so
 //! it must pass the same safety rules as a rolling restart. `pause` has the stricter verdict of the pause drill.
 
-pub mod fault;
+pub(crate) mod fault;
 pub(crate) mod pause;
-pub mod phases;
-pub mod verdict;
+pub(crate) mod phases;
+pub(crate) mod verdict;

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// The result of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RequestSample {
+pub(crate) struct RequestSample {
     /// Completion time, relative to the start of the load.
     pub at: Duration,
     /// The request's latency.
@@ -23,7 +23,7 @@ pub struct RequestSample {
 
 /// The timeline of a drill, relative to the start of the load.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct DrillTimeline {
+pub(crate) struct DrillTimeline {
     /// The time just before the fault was injected.
     pub broken: Duration,
     /// The time just before the fault was reverted.
@@ -36,7 +36,7 @@ pub struct DrillTimeline {
 
 /// The client-side statistics of one phase.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct PhaseStats {
+pub(crate) struct PhaseStats {
     /// Number of requests that completed in this phase.
     pub requests: usize,
     /// Failed requests to faulted nodes, by kind.
@@ -49,17 +49,9 @@ pub struct PhaseStats {
     pub silence_millis: f64,
 }
 
-impl PhaseStats {
-    /// Returns the total number of failures.
-    #[must_use]
-    pub fn failed(&self) -> usize {
-        self.failed_at_hit.values().chain(self.failed_elsewhere.values()).sum()
-    }
-}
-
 /// The statistics before, during and after the fault.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct DrillPhases {
+pub(crate) struct DrillPhases {
     pub before: PhaseStats,
     pub during: PhaseStats,
     /// The statistics from the start of the repair onwards.
@@ -69,7 +61,7 @@ pub struct DrillPhases {
 impl DrillPhases {
     /// Assigns samples to phases by completion time, so that a request in flight at the fault counts as `during`.
     #[must_use]
-    pub fn of(mut samples: Vec<RequestSample>, timeline: &DrillTimeline) -> Self {
+    pub(crate) fn of(mut samples: Vec<RequestSample>, timeline: &DrillTimeline) -> Self {
         samples.sort_by_key(|sample| sample.at);
         let stats_between = |from: Duration, to: Duration| {
             let first = samples.partition_point(|sample| sample.at < from);

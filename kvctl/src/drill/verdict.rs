@@ -12,7 +12,7 @@ const MAX_STALL_MILLIS: f64 = 2000.0;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum DrillVerdict {
+pub(crate) enum DrillVerdict {
     /// Clients of the other nodes noticed nothing, and the cluster is in sync again.
     Survived,
     /// Clients of the other nodes saw failures or a stall.
@@ -26,7 +26,7 @@ pub enum DrillVerdict {
 impl DrillVerdict {
     /// Returns the label for text output.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Survived => "SURVIVED",
             Self::Noticed => "NOTICED",
@@ -37,11 +37,11 @@ impl DrillVerdict {
 }
 
 /// The failure kind of a forwarded write that got no reply. The write may have been applied.
-pub const UNCONFIRMED_WRITE: &str = "write unconfirmed (status 504)";
+pub(crate) const UNCONFIRMED_WRITE: &str = "write unconfirmed (status 504)";
 
 /// Returns the verdict and its human-readable reasons, most severe first. `Survived` has no reasons.
 #[must_use]
-pub fn evaluate(
+pub(crate) fn evaluate(
     phases: &DrillPhases,
     timeline: &DrillTimeline,
     lost_writes: usize,

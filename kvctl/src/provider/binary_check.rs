@@ -9,7 +9,7 @@ use super::elf::{self, Architecture, BinaryRequirements, ElfError, Glibc};
 
 /// A machine's architecture and glibc version; `None` where unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct MachinePlatform {
+pub(crate) struct MachinePlatform {
     pub processor: Option<Architecture>,
     pub glibc: Option<Glibc>,
 }
@@ -37,7 +37,10 @@ pub enum Error {
 ///
 /// # Errors
 /// See [`Error`]; all machines that cannot run it are named at once.
-pub fn check<'a>(path: &Path, machines: impl IntoIterator<Item = (String, &'a MachinePlatform)>) -> Result<(), Error> {
+pub(crate) fn check<'a>(
+    path: &Path,
+    machines: impl IntoIterator<Item = (String, &'a MachinePlatform)>,
+) -> Result<(), Error> {
     let bytes = std::fs::read(path).map_err(|source| Error::Unreadable { path: path.to_owned(), source })?;
     let binary = elf::read(&bytes).map_err(|source| Error::Strange { path: path.to_owned(), source })?;
 

@@ -17,7 +17,7 @@ const LITTLE_ENDIAN_64_BIT: [u8; 2] = [2, 1];
 
 /// The platform requirements of an executable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BinaryRequirements {
+pub(crate) enum BinaryRequirements {
     /// A script, which runs wherever its interpreter is installed.
     Script,
     /// A native binary.
@@ -39,7 +39,7 @@ pub enum Architecture {
 impl Architecture {
     /// Parses the output of `uname -m`.
     #[must_use]
-    pub fn named(name: &str) -> Self {
+    pub(crate) fn named(name: &str) -> Self {
         match name {
             "x86_64" => Self::X86_64,
             "aarch64" => Self::Aarch64,
@@ -60,12 +60,12 @@ impl fmt::Display for Architecture {
 
 /// A release of glibc.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Glibc(pub u32, pub u32);
+pub(crate) struct Glibc(pub u32, pub u32);
 
 impl Glibc {
     /// Parses a version such as `2.34`. `2.2.5` becomes 2.2.
     #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('.').map(|number| number.parse().ok());
         Some(Self(numbers.next()??, numbers.next()??))
     }
@@ -103,7 +103,7 @@ pub enum ElfError {
 ///
 /// # Errors
 /// See [`ElfError`].
-pub fn read(bytes: &[u8]) -> Result<BinaryRequirements, ElfError> {
+pub(crate) fn read(bytes: &[u8]) -> Result<BinaryRequirements, ElfError> {
     if bytes.starts_with(b"#!") {
         return Ok(BinaryRequirements::Script);
     }

@@ -20,7 +20,7 @@ const MAX_FILE_BYTES: u64 = 1024 * 1024;
 ///
 /// # Errors
 /// The directory cannot be written, or is accessible to other users.
-pub fn write(dir: &Path, texts: &[(&str, &str)]) -> Result<(), Error> {
+pub(crate) fn write(dir: &Path, texts: &[(&str, &str)]) -> Result<(), Error> {
     ClusterDir::ensure_dir(dir)?;
     let manifest = dir.join(MANIFEST_FILE);
     remove_obsolete(dir, &manifest, texts)?;
@@ -53,7 +53,7 @@ fn remove_obsolete(dir: &Path, manifest: &Path, texts: &[(&str, &str)]) -> Resul
 ///
 /// # Errors
 /// The file cannot be written. The old one is intact.
-pub fn write_if_changed(path: &Path, text: &str) -> Result<(), Error> {
+pub(crate) fn write_if_changed(path: &Path, text: &str) -> Result<(), Error> {
     if read_bounded(path, MAX_FILE_BYTES)?.as_deref() == Some(text.as_bytes()) {
         return Ok(());
     }
@@ -61,7 +61,7 @@ pub fn write_if_changed(path: &Path, text: &str) -> Result<(), Error> {
 }
 
 /// Removes a file. A missing file is not an error.
-pub fn remove(path: &Path) -> Result<(), Error> {
+pub(crate) fn remove(path: &Path) -> Result<(), Error> {
     match fs::remove_file(path) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             Err(Error::Io { action: "remove", path: path.to_owned(), source })

@@ -93,7 +93,6 @@ async fn read_up_to(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Res
 
 /// Runs a tool that must end cleanly. It writes to `log` itself, so it outlives a killed kvctl instead of dying of a
 /// closed pipe. It gets one SIGINT when `should_stop` first returns true, and one if the future is dropped.
-#[cfg_attr(not(feature = "aws"), expect(dead_code, reason = "only Terraform needs it"))]
 pub(super) async fn run_to_file(
     command: Command,
     log: &Path,

@@ -9,16 +9,16 @@
 
 #[cfg(feature = "aws")]
 pub mod aws;
-pub mod binary_check;
+pub(crate) mod binary_check;
 mod command_error;
 pub mod digest;
-pub mod elf;
-pub mod embedded;
+pub(crate) mod elf;
+pub(crate) mod embedded;
 mod external_tool;
-pub mod hosts;
+pub(crate) mod hosts;
 pub mod local;
 pub(crate) mod node_settings;
 pub mod nodes;
 pub(crate) mod saved_plan;
 #[cfg(feature = "aws")]
-pub mod terraform;
+pub(crate) mod terraform;

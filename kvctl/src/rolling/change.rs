@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The change to roll out. The default is a plain restart.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct RollChange {
+pub(crate) struct RollChange {
     /// Absolute path of the new kvnode binary.
     pub program: Option<PathBuf>,
     /// Absolute path of the new configuration file.
@@ -21,7 +21,7 @@ pub struct RollChange {
 /// Work on a node's host while the node is stopped. It is not part of [`RollChange`], because it cannot be rolled back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct HostPatch {
+pub(crate) struct HostPatch {
     /// A shell command to run as root.
     pub exec: Option<String>,
     /// Whether the host reboots afterwards.
@@ -30,7 +30,7 @@ pub struct HostPatch {
 
 /// How far a host has got with its patch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PatchState {
+pub(crate) enum PatchState {
     /// The command has succeeded, and the host has rebooted if it had to.
     Done,
     /// The command has succeeded. The node was started meanwhile, so the host has left the reboot to the roll.
@@ -44,7 +44,7 @@ pub enum PatchState {
 /// Whether a node restarts with the change or without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum ChangeSide {
+pub(crate) enum ChangeSide {
     /// Apply the change.
     New,
     /// Roll back to the state before the change.

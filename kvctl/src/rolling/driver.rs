@@ -18,7 +18,7 @@ use super::settings::ObservedSettings;
 /// An action that a driver executes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
-pub enum RollAction {
+pub(crate) enum RollAction {
     /// The node announces that it is draining, and a load balancer stops sending it requests.
     Drain { node: String },
     /// Returns a drained node to service.
@@ -40,7 +40,7 @@ pub enum RollAction {
 
 /// The result of checking a change without applying it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ChangeCheck {
+pub(crate) enum ChangeCheck {
     Accepted,
     /// The change would fail, for this reason.
     Rejected(String),
@@ -60,14 +60,14 @@ impl ChangeCheck {
 /// A failed action, with a human-readable reason. The roll decides whether to retry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
-pub struct ActionError {
+pub(crate) struct ActionError {
     pub reason: String,
 }
 
 impl ActionError {
     /// Builds the reason from a description and an error's chain of causes.
     #[must_use]
-    pub fn because(what: &str, error: &dyn Error) -> Self {
+    pub(crate) fn because(what: &str, error: &dyn Error) -> Self {
         let mut reason = format!("{what}: {error}");
         let mut source = error.source();
         while let Some(cause) = source {
@@ -85,7 +85,7 @@ impl ActionError {
 
 /// The time-limited, exclusive right to operate on a cluster, granted by a majority of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OperatorLease {
+pub(crate) struct OperatorLease {
     /// Id of the operation that holds the lease; a request with the same id renews it.
     pub id: String,
     /// A description of the holder: user, machine and purpose.
@@ -101,7 +101,7 @@ impl OperatorLease {
 
 /// The reason why the operator lease was not granted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LeaseRefused {
+pub(crate) enum LeaseRefused {
     /// Another operator holds the lease.
     #[error("{holder} holds this cluster's maintenance lease until {until}")]
     Held {
@@ -134,7 +134,7 @@ impl LeaseRefused {
 }
 
 /// The provider-specific part of a roll.
-pub trait RollDriver {
+pub(crate) trait RollDriver {
     /// Observes all nodes concurrently. Failures are reported per node.
     fn observe(&self) -> impl Future<Output = ClusterObservation>;
 

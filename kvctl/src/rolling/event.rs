@@ -10,7 +10,7 @@ use super::reason::{UnsafeReason, format_nodes};
 
 /// A progress event of a roll.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct RollEvent {
+pub(crate) struct RollEvent {
     pub at_ms: u64,
     /// The nodes of the current batch; empty before the first batch and between batches.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -21,7 +21,7 @@ pub struct RollEvent {
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
-pub enum RollEventKind {
+pub(crate) enum RollEventKind {
     /// The baseline latency and failure rate were measured.
     Measured {
         /// Number of client requests in the baseline.
@@ -52,7 +52,7 @@ pub enum RollEventKind {
 /// The outcome of one run of a roll.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "end", rename_all = "snake_case")]
-pub enum RollOutcome {
+pub(crate) enum RollOutcome {
     /// Every node is done.
     Done,
     /// The roll is unsafe, and no node was touched.
@@ -84,7 +84,7 @@ pub enum RollOutcome {
 impl RollOutcome {
     /// Whether there is nothing left to resume.
     #[must_use]
-    pub const fn is_final(&self) -> bool {
+    pub(crate) const fn is_final(&self) -> bool {
         matches!(self, Self::Done | Self::Refused { .. } | Self::TakenBack { .. } | Self::Abandoned)
     }
 }

@@ -13,7 +13,7 @@ use super::observation::{ClusterObservation, RollNodeReport, TargetState};
 /// The gates, in the order in which a node passes them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RollGate {
+pub(crate) enum RollGate {
     /// Clients have left the node.
     Drain,
     /// A new process responds.
@@ -37,7 +37,7 @@ pub enum RollGate {
 impl RollGate {
     /// Returns the display name.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Drain => "drain",
             Self::Restart => "restart",
@@ -91,7 +91,7 @@ fn node_drain_blocker(report: &RollNodeReport) -> Option<DrainBlocker> {
 
 /// Returns the unmet condition of a gate, or `None` if the batch passes. Only covers gates that need no action.
 #[must_use]
-pub fn unmet_condition(
+pub(crate) fn unmet_condition(
     gate: RollGate,
     batch: &RestartBatch,
     observation: &ClusterObservation,

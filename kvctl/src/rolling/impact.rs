@@ -15,7 +15,7 @@ use super::safety::{NodeHealthSets, SafetyExceptions};
 
 /// The effect of stopping some nodes on their partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct QuorumImpact {
+pub(crate) struct QuorumImpact {
     /// The nodes that would be stopped.
     pub nodes: Vec<NodeName>,
     /// Number of partitions with a replica on these nodes.
@@ -38,7 +38,7 @@ pub struct QuorumImpact {
 
 /// Computes the effect on quorums of stopping the nodes in `stopped_nodes`.
 #[must_use]
-pub fn compute_quorum_impact(
+pub(crate) fn compute_quorum_impact(
     observation: &ClusterObservation,
     stopped_nodes: &[NodeName],
     health: &NodeHealthSets,

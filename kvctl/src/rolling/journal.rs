@@ -19,7 +19,7 @@ const VERSION: u32 = 1;
 /// The saved state of a roll.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct RollJournal {
+pub(crate) struct RollJournal {
     version: u32,
     /// The roll's id, which is also the id of its lease.
     pub id: String,
@@ -47,7 +47,7 @@ pub struct RollJournal {
 /// The operator's options for a roll.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct JournalOptions {
+pub(crate) struct JournalOptions {
     /// How many nodes may be down at once.
     pub budget: MaxUnavailable,
     /// Whether keys may temporarily lose their quorum.
@@ -59,7 +59,7 @@ pub struct JournalOptions {
 /// Nodes of one zone that are restarted together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct RestartBatch {
+pub(crate) struct RestartBatch {
     pub nodes: Vec<BatchNode>,
     pub stage: BatchStage,
     pub side: ChangeSide,
@@ -74,7 +74,7 @@ pub struct RestartBatch {
 /// A node of the current batch, with its identity from before the restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct BatchNode {
+pub(crate) struct BatchNode {
     pub node: NodeName,
     /// The process identity; `None` if the node did not respond.
     pub process: Option<String>,
@@ -85,7 +85,7 @@ pub struct BatchNode {
 /// The progress of a batch. Each stage is saved before its first action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum BatchStage {
+pub(crate) enum BatchStage {
     /// The nodes may have been drained.
     Drain,
     /// The nodes may have been restarted.
@@ -97,7 +97,13 @@ pub enum BatchStage {
 impl RollJournal {
     /// Creates the journal of a roll that has not begun.
     #[must_use]
-    pub fn new(id: String, begun: String, change: RollChange, options: JournalOptions, nodes: Vec<NodeName>) -> Self {
+    pub(crate) fn new(
+        id: String,
+        begun: String,
+        change: RollChange,
+        options: JournalOptions,
+        nodes: Vec<NodeName>,
+    ) -> Self {
         Self {
             version: VERSION,
             id,
@@ -117,7 +123,7 @@ impl RollJournal {
     ///
     /// # Errors
     /// The journal is invalid, or has another format version.
-    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
         let journal: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         match journal.version {
             VERSION => Ok(journal),
@@ -127,13 +133,13 @@ impl RollJournal {
 
     /// Whether no node was touched yet.
     #[must_use]
-    pub fn is_untouched(&self) -> bool {
+    pub(crate) fn is_untouched(&self) -> bool {
         self.batch.is_none() && self.done.is_empty()
     }
 
     /// Whether the next node is the canary, which gets the change alone. A plain restart has no canary.
     #[must_use]
-    pub fn needs_canary(&self) -> bool {
+    pub(crate) fn needs_canary(&self) -> bool {
         self.is_untouched() && self.change != RollChange::default()
     }
 }
@@ -141,13 +147,13 @@ impl RollJournal {
 impl RestartBatch {
     /// Creates a batch that is about to be drained.
     #[must_use]
-    pub fn new(nodes: &[NodeName], canary: bool, bad: bool, observation: &ClusterObservation) -> Self {
+    pub(crate) fn new(nodes: &[NodeName], canary: bool, bad: bool, observation: &ClusterObservation) -> Self {
         let nodes = nodes.iter().map(|node| BatchNode::of(node, observation)).collect();
         Self { nodes, stage: BatchStage::Drain, side: ChangeSide::New, canary, bad, fault: None }
     }
 
     #[must_use]
-    pub fn names(&self) -> Vec<NodeName> {
+    pub(crate) fn names(&self) -> Vec<NodeName> {
         self.nodes.iter().map(|batch_node| batch_node.node.clone()).collect()
     }
 
@@ -158,7 +164,7 @@ impl RestartBatch {
 
     /// Whether a node has restarted since its batch began.
     #[must_use]
-    pub fn restarted(&self, batch_node: &BatchNode, report: Option<&RollNodeReport>) -> bool {
+    pub(crate) fn restarted(&self, batch_node: &BatchNode, report: Option<&RollNodeReport>) -> bool {
         let Some(report) = report else { return false };
         // The roll has not issued a restart yet, so even a new process is not its work.
         if self.stage == BatchStage::Drain {
@@ -190,11 +196,5 @@ impl BatchNode {
             self.process = current.process;
         }
         self.incarnation = self.incarnation.max(current.incarnation);
-    }
-}
-
-impl RollJournal {
-    pub fn tries(&self) -> bool {
-        self.needs_canary()
     }
 }

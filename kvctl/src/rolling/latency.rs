@@ -13,12 +13,12 @@ use super::observation::{ClusterObservation, LatencyHistogram};
 
 /// Each node's process identity and request counters at one observation.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct RequestCounterSnapshot(BTreeMap<NodeName, (String, LatencyHistogram)>);
+pub(crate) struct RequestCounterSnapshot(BTreeMap<NodeName, (String, LatencyHistogram)>);
 
 /// The client traffic between two observations, summed over all nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct TrafficSummary {
+pub(crate) struct TrafficSummary {
     pub requests: u64,
     /// Requests that failed with a server error.
     pub failed: u64,
@@ -28,7 +28,7 @@ pub struct TrafficSummary {
 
 /// The result of comparing traffic with the roll's baseline.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum TrafficComparison {
+pub(crate) enum TrafficComparison {
     /// There are too few requests to compare, now or in the baseline.
     Unjudged,
     /// Latency is acceptable. Holds the ratio of the p99 to the baseline.
@@ -42,7 +42,7 @@ pub enum TrafficComparison {
 impl RequestCounterSnapshot {
     /// Collects the counters of all responding nodes.
     #[must_use]
-    pub fn of(observation: &ClusterObservation) -> Self {
+    pub(crate) fn of(observation: &ClusterObservation) -> Self {
         let counts = observation
             .answering()
             .map(|(node, report)| (node.clone(), (report.process.clone(), report.latencies.clone())));
@@ -51,18 +51,18 @@ impl RequestCounterSnapshot {
 
     /// Wraps the counters of a single node.
     #[must_use]
-    pub fn of_node(node: NodeName, process: String, latencies: LatencyHistogram) -> Self {
+    pub(crate) fn of_node(node: NodeName, process: String, latencies: LatencyHistogram) -> Self {
         Self([(node, (process, latencies))].into())
     }
 
     /// Merges in the counters of other nodes.
-    pub fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
         self.0.extend(other.0);
     }
 
     /// Returns the traffic since `earlier`, omitting nodes that it lacks.
     #[must_use]
-    pub fn since(&self, earlier: &Self) -> TrafficSummary {
+    pub(crate) fn since(&self, earlier: &Self) -> TrafficSummary {
         // Keyed by the bits of the upper bound. Non-negative floats sort like their bits.
         let mut buckets: BTreeMap<u64, u64> = BTreeMap::new();
         let mut failed = 0;
@@ -115,7 +115,7 @@ impl TrafficSummary {
     /// Compares this traffic with the baseline.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "exact far beyond the requests of a few seconds")]
-    pub fn against(&self, before: &Self, limits: &RollLimits) -> TrafficComparison {
+    pub(crate) fn against(&self, before: &Self, limits: &RollLimits) -> TrafficComparison {
         if self.requests < limits.requests_to_judge || before.requests < limits.requests_to_judge {
             return TrafficComparison::Unjudged;
         }
@@ -134,12 +134,6 @@ impl TrafficSummary {
             return TrafficComparison::Slower(ratio);
         }
         TrafficComparison::Near(ratio)
-    }
-}
-
-impl RequestCounterSnapshot {
-    pub fn by(node: NodeName, process: String, latencies: LatencyHistogram) -> Self {
-        Self::of_node(node, process, latencies)
     }
 }
 

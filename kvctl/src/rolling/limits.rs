@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct RollLimits {
+pub(crate) struct RollLimits {
     /// Poll interval while waiting: short enough to feel responsive, and much longer than an observation takes.
     pub interval: Duration,
     /// How long to wait for transient problems (pending hints, gossip lag) before taking a node down. They clear within

@@ -26,7 +26,7 @@ use super::safety;
 
 /// The caller's next step.
 #[derive(Debug, Clone, PartialEq)]
-pub enum RollDecision {
+pub(crate) enum RollDecision {
     /// Acquire or renew the lease, then call [`RollMachine::leased`].
     Lease,
     /// Save the journal, execute these actions concurrently, then call [`RollMachine::performed`].
@@ -96,7 +96,7 @@ struct MeasurementWindow {
 
 /// Statistics for a run's summary.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct RollRunSummary {
+pub(crate) struct RollRunSummary {
     /// Probes that failed.
     pub failed_probes: u32,
     /// The nodes, gate and duration of the longest wait.
@@ -111,7 +111,7 @@ pub struct RollRunSummary {
 
 /// The state machine of a roll.
 #[derive(Debug)]
-pub struct RollMachine {
+pub(crate) struct RollMachine {
     journal: RollJournal,
     limits: RollLimits,
     goal: RollGoal,
@@ -138,7 +138,7 @@ pub struct RollMachine {
 impl RollMachine {
     /// Starts or resumes a roll.
     #[must_use]
-    pub fn new(journal: RollJournal, limits: RollLimits) -> Self {
+    pub(crate) fn new(journal: RollJournal, limits: RollLimits) -> Self {
         let resumed = journal.batch.is_some();
         let batch_started_event = |batch: &RestartBatch| RollEvent {
             at_ms: 0,
@@ -171,7 +171,7 @@ impl RollMachine {
 
     /// Creates a machine that abandons an unfinished roll: it undrains the batch and stops.
     #[must_use]
-    pub fn abandoning(journal: RollJournal, limits: RollLimits) -> Self {
+    pub(crate) fn abandoning(journal: RollJournal, limits: RollLimits) -> Self {
         Self { step: RollStep::Undo, outcome: RollOutcome::Abandoned, events: Vec::new(), ..Self::new(journal, limits) }
     }
 
@@ -186,33 +186,33 @@ impl RollMachine {
 
     /// Returns the journal, which must be saved before each action.
     #[must_use]
-    pub fn journal(&self) -> &RollJournal {
+    pub(crate) fn journal(&self) -> &RollJournal {
         &self.journal
     }
 
     /// Returns the lease duration to request.
     #[must_use]
-    pub fn lease_time(&self) -> Duration {
+    pub(crate) fn lease_time(&self) -> Duration {
         self.limits.lease
     }
 
     #[must_use]
-    pub fn tally(&self) -> &RollRunSummary {
+    pub(crate) fn tally(&self) -> &RollRunSummary {
         &self.tally
     }
 
     /// Removes and returns the events since the last call.
-    pub fn events(&mut self) -> Vec<RollEvent> {
+    pub(crate) fn events(&mut self) -> Vec<RollEvent> {
         std::mem::take(&mut self.events)
     }
 
     /// Stops the roll after the current batch has finished.
-    pub fn interrupt(&mut self) {
+    pub(crate) fn interrupt(&mut self) {
         self.interrupted = true;
     }
 
     /// Returns the next decision, given a fresh observation.
-    pub fn next(&mut self, now: Duration, observation: &ClusterObservation) -> RollDecision {
+    pub(crate) fn next(&mut self, now: Duration, observation: &ClusterObservation) -> RollDecision {
         if self.step == RollStep::Finished {
             return RollDecision::End(self.outcome.clone());
         }
@@ -244,7 +244,7 @@ impl RollMachine {
     }
 
     /// Records the result of a lease request made at `requested_at`.
-    pub fn leased(&mut self, requested_at: Duration, response: Result<(), LeaseRefused>) {
+    pub(crate) fn leased(&mut self, requested_at: Duration, response: Result<(), LeaseRefused>) {
         if response.is_err() {
             self.paused_until = requested_at + self.limits.interval;
         }
@@ -252,7 +252,7 @@ impl RollMachine {
     }
 
     /// Records the results of the last [`RollDecision::Act`], in the order of its actions.
-    pub fn performed(&mut self, now: Duration, results: &[Result<(), ActionError>]) {
+    pub(crate) fn performed(&mut self, now: Duration, results: &[Result<(), ActionError>]) {
         let Some(error) = results.iter().find_map(|result| result.as_ref().err()) else {
             return self.succeeded(now);
         };
@@ -274,7 +274,7 @@ impl RollMachine {
     }
 
     /// Records the results of the last [`RollDecision::CheckPatches`].
-    pub fn checked_patches(&mut self, now: Duration, states: Vec<PatchState>) {
+    pub(crate) fn checked_patches(&mut self, now: Duration, states: Vec<PatchState>) {
         // A host reports a failure only once, so that comes first.
         let most_urgent = states.into_iter().max_by_key(|state| match state {
             PatchState::Done => 0,

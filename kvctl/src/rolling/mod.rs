@@ -8,20 +8,20 @@
 //!
 //! `runner::rolling` executes a roll through a provider, and shows its progress.
 
-pub mod change;
-pub mod driver;
-pub mod event;
-pub mod gate;
-pub mod impact;
-pub mod journal;
-pub mod latency;
+pub(crate) mod change;
+pub(crate) mod driver;
+pub(crate) mod event;
+pub(crate) mod gate;
+pub(crate) mod impact;
+pub(crate) mod journal;
+pub(crate) mod latency;
 mod lease_tracker;
-pub mod limits;
-pub mod machine;
-pub mod observation;
-pub mod order;
-pub mod reason;
-pub mod safety;
-pub mod settings;
+pub(crate) mod limits;
+pub(crate) mod machine;
+pub(crate) mod observation;
+pub(crate) mod order;
+pub(crate) mod reason;
+pub(crate) mod safety;
+pub(crate) mod settings;
 #[cfg(test)]
 mod simulation;

@@ -10,7 +10,7 @@ use infra::topology::{NodeName, ZoneName};
 
 /// A snapshot of a cluster's observed state.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct ClusterObservation {
+pub(crate) struct ClusterObservation {
     /// Every node of the cluster's specification, with its zone.
     pub nodes: BTreeMap<NodeName, (ZoneName, NodeObservation)>,
     /// The ring according to the node with the highest epoch; `None` if no node responded or no ring was formed.
@@ -20,7 +20,7 @@ pub struct ClusterObservation {
 impl ClusterObservation {
     /// Returns a node's report, or `None` if it did not respond.
     #[must_use]
-    pub fn report(&self, node: &NodeName) -> Option<&RollNodeReport> {
+    pub(crate) fn report(&self, node: &NodeName) -> Option<&RollNodeReport> {
         match self.nodes.get(node) {
             Some((_, NodeObservation::Answers(report))) => Some(report),
             _ => None,
@@ -29,12 +29,12 @@ impl ClusterObservation {
 
     /// Returns a node's zone, or `None` if it is not in the cluster.
     #[must_use]
-    pub fn zone(&self, node: &NodeName) -> Option<&ZoneName> {
+    pub(crate) fn zone(&self, node: &NodeName) -> Option<&ZoneName> {
         self.nodes.get(node).map(|(zone, _)| zone)
     }
 
     /// Iterates over the responding nodes and their reports.
-    pub fn answering(&self) -> impl Iterator<Item = (&NodeName, &RollNodeReport)> {
+    pub(crate) fn answering(&self) -> impl Iterator<Item = (&NodeName, &RollNodeReport)> {
         self.nodes.keys().filter_map(|node| Some((node, self.report(node)?)))
     }
 
@@ -44,7 +44,7 @@ impl ClusterObservation {
     }
 
     /// Iterates over each responding peer's view of `node`, which is `None` if the peer does not know it.
-    pub fn reported_about<'a>(
+    pub(crate) fn reported_about<'a>(
         &'a self,
         node: &'a NodeName,
     ) -> impl Iterator<Item = (&'a NodeName, Option<&'a ObservedPeer>)> {
@@ -55,7 +55,7 @@ impl ClusterObservation {
 
 /// The placement of partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ObservedRing {
+pub(crate) struct ObservedRing {
     pub epoch: u64,
     /// The replica nodes of each partition, indexed by partition number.
     pub partitions: Vec<Vec<NodeName>>,
@@ -65,7 +65,7 @@ pub struct ObservedRing {
 
 /// The result of observing one node.
 #[derive(Debug, Clone, PartialEq)]
-pub enum NodeObservation {
+pub(crate) enum NodeObservation {
     /// The node responded.
     Answers(Box<RollNodeReport>),
     /// The node did not respond.
@@ -77,7 +77,7 @@ pub enum NodeObservation {
 
 /// A node's report on itself and its peers.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct RollNodeReport {
+pub(crate) struct RollNodeReport {
     /// The process identity, which changes with each restart.
     pub process: String,
     /// The kvnode version.
@@ -105,7 +105,7 @@ pub struct RollNodeReport {
 
 /// The offset of one clock from another.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ClockOffset {
+pub(crate) struct ClockOffset {
     /// The offset in microseconds: positive if the clock is ahead, negative if behind.
     pub micros: i64,
     /// The error bound: half of the request's round trip.
@@ -114,7 +114,7 @@ pub struct ClockOffset {
 
 /// A peer's view of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ObservedPeer {
+pub(crate) struct ObservedPeer {
     /// Whether the peer sees the node as alive (draining counts as alive).
     pub alive: bool,
     /// The display name of the node's membership state.
@@ -138,7 +138,7 @@ pub struct LatencyHistogram {
 
 /// The state of a load balancer target.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TargetState {
+pub(crate) enum TargetState {
     /// The target receives requests.
     InService,
     /// The target gets no new requests, and finishes those in flight.

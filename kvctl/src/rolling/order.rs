@@ -53,7 +53,7 @@ impl MaxUnavailable {
 
 /// Sorts nodes by zone and then by number: a2 before a10.
 #[must_use]
-pub fn sort_by_zone(observation: &ClusterObservation, mut chosen: Vec<NodeName>) -> Vec<NodeName> {
+pub(crate) fn sort_by_zone(observation: &ClusterObservation, mut chosen: Vec<NodeName>) -> Vec<NodeName> {
     chosen.sort_by_cached_key(|node| (observation.zone(node).cloned(), node.as_str().len(), node.clone()));
     chosen.dedup();
     chosen
@@ -61,7 +61,7 @@ pub fn sort_by_zone(observation: &ClusterObservation, mut chosen: Vec<NodeName>)
 
 /// Returns the next batch from one zone, unhealthy nodes first. A canary batch has only one node.
 #[must_use]
-pub fn next_batch(
+pub(crate) fn next_batch(
     remaining: &[NodeName],
     observation: &ClusterObservation,
     health: &NodeHealthSets,
@@ -95,7 +95,7 @@ fn most_urgent<'a>(
 /// Simulates the remaining roll, assuming that each batch recovers. Returns each batch's impact, and all reasons why
 /// the first or a later batch is unsafe.
 #[must_use]
-pub fn preview(
+pub(crate) fn preview(
     observation: &ClusterObservation,
     journal: &RollJournal,
     limits: &RollLimits,

@@ -10,7 +10,7 @@ use serde::Serialize;
 /// A condition that blocks a roll.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(tag = "reason", rename_all = "snake_case")]
-pub enum UnsafeReason {
+pub(crate) enum UnsafeReason {
     #[error("no node reports the ring")]
     NoRing,
     /// A node is already down or unreachable.
@@ -85,7 +85,7 @@ pub enum UnsafeReason {
 impl UnsafeReason {
     /// Whether the condition is usually transient and clears within seconds.
     #[must_use]
-    pub const fn is_transient(&self) -> bool {
+    pub(crate) const fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::NotReady { .. }
@@ -99,7 +99,7 @@ impl UnsafeReason {
 
     /// Returns the node whose state is the problem, or `None` for a cluster-wide condition.
     #[must_use]
-    pub const fn node(&self) -> Option<&NodeName> {
+    pub(crate) const fn node(&self) -> Option<&NodeName> {
         match self {
             Self::Silent { node, .. }
             | Self::NotReady { node, .. }
@@ -112,7 +112,7 @@ impl UnsafeReason {
 
     /// Returns the remedy to suggest.
     #[must_use]
-    pub fn remedy(&self) -> String {
+    pub(crate) fn remedy(&self) -> String {
         match self {
             Self::NoRing => "form the ring: kvctl cluster up".to_owned(),
             Self::Silent { node, .. } => silent_node_remedy(node),

@@ -14,7 +14,7 @@ use super::reason::UnsafeReason;
 
 /// The safety exceptions that the operator allows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SafetyExceptions {
+pub(crate) struct SafetyExceptions {
     /// Keys with too few replicas to keep a quorum may be unavailable during a restart.
     pub outage: bool,
     /// Stopped nodes may be started, because they were selected by name or the change may fix them.
@@ -23,7 +23,7 @@ pub struct SafetyExceptions {
 
 /// A classification of all nodes by health.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NodeHealthSets {
+pub(crate) struct NodeHealthSets {
     /// Nodes that are unresponsive, not ready, or considered dead by most peers.
     pub unwell: BTreeSet<NodeName>,
     /// Nodes that certainly have all their data and serve it.
@@ -36,7 +36,7 @@ impl NodeHealthSets {
     /// Classifies every node by its own report and by the views of its peers. The sets overlap: `in_sync` needs
     /// certainty, whereas `serving` holds any node that may still be up, even an `unwell` one.
     #[must_use]
-    pub fn of(observation: &ClusterObservation) -> Self {
+    pub(crate) fn of(observation: &ClusterObservation) -> Self {
         let mut health = Self::default();
         for node in observation.nodes.keys() {
             let peer_sees_alive: Vec<bool> =
@@ -69,7 +69,7 @@ impl NodeHealthSets {
 
     /// Marks `nodes` as healthy, as they will be when the next batch starts.
     #[must_use]
-    pub fn healed(mut self, nodes: &[NodeName]) -> Self {
+    pub(crate) fn healed(mut self, nodes: &[NodeName]) -> Self {
         for node in nodes {
             self.unwell.remove(node);
             self.in_sync.insert(node.clone());
@@ -114,7 +114,7 @@ fn is_in_sync(observation: &ClusterObservation, node: &NodeName) -> bool {
 /// Returns all reasons not to take these nodes down now; empty if it is safe. `already_unhealthy` means that all of
 /// them were unhealthy before the roll touched them.
 #[must_use]
-pub fn blocking_reasons(
+pub(crate) fn blocking_reasons(
     observation: &ClusterObservation,
     batch: &[NodeName],
     already_unhealthy: bool,

@@ -11,14 +11,14 @@ use serde::Serialize;
 use super::reason::format_nodes;
 
 /// The values of the kvnode settings that all nodes may share, by name.
-pub type NodeSettings = BTreeMap<String, String>;
+pub(crate) type NodeSettings = BTreeMap<String, String>;
 
 /// Each node's settings, or the reason why they could not be read.
-pub type ObservedSettings = BTreeMap<NodeName, Result<LoadedSettings, String>>;
+pub(crate) type ObservedSettings = BTreeMap<NodeName, Result<LoadedSettings, String>>;
 
 /// The settings in one node's configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LoadedSettings {
+pub(crate) struct LoadedSettings {
     pub values: NodeSettings,
     /// Whether the running process is older than its configuration, so that it may have other values.
     pub is_stale: bool,

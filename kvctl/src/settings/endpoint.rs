@@ -27,7 +27,7 @@ pub struct ConnectionOverrides {
 ///
 /// # Errors
 /// The text is not a valid endpoint.
-pub fn parse_endpoint(text: &str) -> Result<String, String> {
+pub(crate) fn parse_endpoint(text: &str) -> Result<String, String> {
     let text = text.trim().trim_end_matches('/');
     let url = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
     let invalid = || format!("{text:?} is not a valid endpoint; expected a URL such as https://10.0.1.11:8080");
@@ -52,7 +52,7 @@ impl ConnectionOverrides {
     ///
     /// # Errors
     /// `KVCTL_ENDPOINT` is invalid.
-    pub fn resolve(global: &GlobalArgs, env: &ConnectionEnv) -> Result<Self, CommandError> {
+    pub(crate) fn resolve(global: &GlobalArgs, env: &ConnectionEnv) -> Result<Self, CommandError> {
         let env = if global.context.is_some() { &ConnectionEnv::default() } else { env };
         let env_list = env.endpoint.as_deref().unwrap_or_default();
         let env_endpoints = env_list
@@ -73,7 +73,7 @@ impl ConnectionOverrides {
 
     /// Whether there are no overrides.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.endpoints.is_empty() && self.ca_file.is_none() && self.token_file.is_none()
     }
 
@@ -81,7 +81,10 @@ impl ConnectionOverrides {
     ///
     /// # Errors
     /// The endpoint, CA or token is missing.
-    pub fn apply_to(&self, context: Option<(&str, &ClusterContext)>) -> Result<(String, ClusterContext), CommandError> {
+    pub(crate) fn apply_to(
+        &self,
+        context: Option<(&str, &ClusterContext)>,
+    ) -> Result<(String, ClusterContext), CommandError> {
         let base = context.map(|(_, context)| context);
         if self.token_file.is_none() {
             self.check_context_token_is_safe(base)?;
@@ -153,7 +156,7 @@ impl ConnectionOverrides {
 
 /// The environment variables that override connection settings.
 #[derive(Debug, Clone, Default)]
-pub struct ConnectionEnv {
+pub(crate) struct ConnectionEnv {
     /// The endpoint override, from `KVCTL_ENDPOINT`.
     pub endpoint: Option<String>,
     /// The CA certificate file, from `KVCTL_CA_FILE`.
@@ -173,7 +176,7 @@ pub(crate) fn waive_token(global: &mut GlobalArgs, env: &ConnectionEnv) {
 
 /// Returns the connection flags that suggested commands must repeat.
 #[must_use]
-pub fn connection_flags(global: &GlobalArgs) -> Vec<(&'static str, String)> {
+pub(crate) fn connection_flags(global: &GlobalArgs) -> Vec<(&'static str, String)> {
     let mut flags = Vec::new();
     if !global.endpoint.is_empty() {
         flags.push(("endpoint", global.endpoint.join(",")));
@@ -185,12 +188,6 @@ pub fn connection_flags(global: &GlobalArgs) -> Vec<(&'static str, String)> {
         flags.push(("token-file", quote_path(path)));
     }
     flags
-}
-
-impl ConnectionOverrides {
-    pub fn over(&self, context: Option<(&str, &ClusterContext)>) -> Result<(String, ClusterContext), CommandError> {
-        self.apply_to(context)
-    }
 }
 
 #[cfg(test)]

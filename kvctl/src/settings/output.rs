@@ -36,7 +36,7 @@ pub enum OutputMode {
 impl OutputFormat {
     /// Returns the output mode of this format.
     #[must_use]
-    pub const fn output(self) -> OutputMode {
+    pub(crate) const fn output(self) -> OutputMode {
         match self {
             Self::Table => OutputMode::Table,
             Self::Jsonl => OutputMode::Jsonl,
@@ -46,7 +46,7 @@ impl OutputFormat {
 
     /// Whether only `verify` supports this format.
     #[must_use]
-    pub const fn is_of_reports(self) -> bool {
+    pub(crate) const fn is_of_reports(self) -> bool {
         matches!(self, Self::Sarif | Self::Junit | Self::Markdown)
     }
 }

@@ -14,7 +14,7 @@ const HOSTS_DIR: &str = ".hosts";
 
 /// Returns the directory of a cluster on hosts.
 #[must_use]
-pub fn cluster_dir(state_dir: &Path, cluster: &ClusterName) -> ClusterDir {
+pub(crate) fn cluster_dir(state_dir: &Path, cluster: &ClusterName) -> ClusterDir {
     ClusterDir::new(&state_dir.join(HOSTS_DIR), cluster)
 }
 
@@ -22,7 +22,7 @@ pub fn cluster_dir(state_dir: &Path, cluster: &ClusterName) -> ClusterDir {
 ///
 /// # Errors
 /// The state directory cannot be read.
-pub fn list_clusters(state_dir: &Path) -> Result<Vec<ClusterName>, Error> {
+pub(crate) fn list_clusters(state_dir: &Path) -> Result<Vec<ClusterName>, Error> {
     let path = state_dir.join(HOSTS_DIR);
     let entries = match fs::read_dir(&path) {
         Ok(entries) => entries,
@@ -39,6 +39,6 @@ pub fn list_clusters(state_dir: &Path) -> Result<Vec<ClusterName>, Error> {
 
 /// Returns the path of the saved specification.
 #[must_use]
-pub fn specification_file(dir: &ClusterDir) -> PathBuf {
+pub(crate) fn specification_file(dir: &ClusterDir) -> PathBuf {
     dir.root().join("cluster.yaml")
 }

@@ -14,7 +14,7 @@ pub(crate) mod hosts;
 pub(crate) mod renewal;
 pub(crate) mod rotation;
 mod saved;
-pub mod secrets;
+pub(crate) mod secrets;
 
 use std::fs::{self, File};
 use std::io;
@@ -26,7 +26,7 @@ use infra::topology::{ClusterName, NodeName};
 use kvnode_runtime::lock_file::{self, LockFileError};
 
 use saved::VERSION;
-pub use saved::{LocalClusterState, NodeStartConfig};
+pub(crate) use saved::{LocalClusterState, NodeStartConfig};
 
 /// Maximum size of `cluster.json`: a hundred times what 192 nodes need.
 const MAX_CLUSTER_FILE_BYTES: u64 = 1024 * 1024;
@@ -93,7 +93,7 @@ pub struct ClusterDir {
 /// The lock that this process holds while it works on a cluster.
 #[derive(Debug)]
 #[must_use = "the cluster is free again when this is dropped"]
-pub struct ClusterLock {
+pub(crate) struct ClusterLock {
     _file: File,
 }
 
@@ -107,13 +107,13 @@ enum LockStage {
 impl ClusterDir {
     /// Returns a cluster's directory under `state_dir`.
     #[must_use]
-    pub fn new(state_dir: &Path, cluster: &ClusterName) -> Self {
+    pub(crate) fn new(state_dir: &Path, cluster: &ClusterName) -> Self {
         Self::with_dir_name(state_dir, cluster.as_str(), cluster)
     }
 
     /// Like [`Self::new`], with an explicit directory name, for clusters that share a name.
     #[must_use]
-    pub fn with_dir_name(state_dir: &Path, dir_name: &str, cluster: &ClusterName) -> Self {
+    pub(crate) fn with_dir_name(state_dir: &Path, dir_name: &str, cluster: &ClusterName) -> Self {
         Self { cluster: cluster.clone(), root: state_dir.join(dir_name) }
     }
 
@@ -121,7 +121,7 @@ impl ClusterDir {
     ///
     /// # Errors
     /// The state directory exists but cannot be read.
-    pub fn all(state_dir: &Path) -> Result<Vec<Self>, Error> {
+    pub(crate) fn all(state_dir: &Path) -> Result<Vec<Self>, Error> {
         let entries = match fs::read_dir(state_dir) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -136,75 +136,75 @@ impl ClusterDir {
     }
 
     #[must_use]
-    pub fn cluster(&self) -> &ClusterName {
+    pub(crate) fn cluster(&self) -> &ClusterName {
         &self.cluster
     }
 
     #[must_use]
-    pub fn root(&self) -> &Path {
+    pub(crate) fn root(&self) -> &Path {
         &self.root
     }
 
     /// The file with the cluster's [`LocalClusterState`] state.
     #[must_use]
-    pub fn cluster_file(&self) -> PathBuf {
+    pub(crate) fn cluster_file(&self) -> PathBuf {
         self.root.join("cluster.json")
     }
 
     /// The directory of certificates and their keys.
     #[must_use]
-    pub fn certificate_dir(&self) -> PathBuf {
+    pub(crate) fn certificate_dir(&self) -> PathBuf {
         self.root.join("certs")
     }
 
     /// The file from which nodes read the hashes of the accepted tokens.
     #[must_use]
-    pub fn tokens_file(&self) -> PathBuf {
+    pub(crate) fn tokens_file(&self) -> PathBuf {
         self.root.join("tokens")
     }
 
     /// The file with the admin token, which contexts use.
     #[must_use]
-    pub fn admin_token_file(&self) -> PathBuf {
+    pub(crate) fn admin_token_file(&self) -> PathBuf {
         self.root.join("admin.token")
     }
 
     /// The file with the gossip encryption keys.
     #[must_use]
-    pub fn keyring_file(&self) -> PathBuf {
+    pub(crate) fn keyring_file(&self) -> PathBuf {
         self.root.join("keyring")
     }
 
     #[must_use]
-    pub fn node_dir(&self, node: &NodeName) -> PathBuf {
+    pub(crate) fn node_dir(&self, node: &NodeName) -> PathBuf {
         self.root.join(node.as_str())
     }
 
     #[must_use]
-    pub fn data_dir(&self, node: &NodeName) -> PathBuf {
+    pub(crate) fn data_dir(&self, node: &NodeName) -> PathBuf {
         self.node_dir(node).join("data")
     }
 
     #[must_use]
-    pub fn log_file(&self, node: &NodeName) -> PathBuf {
+    pub(crate) fn log_file(&self, node: &NodeName) -> PathBuf {
         self.node_dir(node).join("log")
     }
 
     /// The file with a node's process record.
     #[must_use]
-    pub fn process_file(&self, node: &NodeName) -> PathBuf {
+    pub(crate) fn process_file(&self, node: &NodeName) -> PathBuf {
         self.node_dir(node).join("process.json")
     }
 
     /// The file with a node's rollback record.
     #[must_use]
-    pub fn before_file(&self, node: &NodeName) -> PathBuf {
+    pub(crate) fn before_file(&self, node: &NodeName) -> PathBuf {
         self.node_dir(node).join("before.json")
     }
 
     /// The directory of stored binaries and configuration files.
     #[must_use]
-    pub fn kept_dir(&self) -> PathBuf {
+    pub(crate) fn kept_dir(&self) -> PathBuf {
         self.root.join("kept")
     }
 
@@ -222,7 +222,7 @@ impl ClusterDir {
     ///
     /// # Errors
     /// The directory cannot be created or written, is not private, holds foreign files, or is locked by another kvctl.
-    pub fn prepare(&self) -> Result<ClusterLock, Error> {
+    pub(crate) fn prepare(&self) -> Result<ClusterLock, Error> {
         Self::ensure_dir(&self.root)?;
         // The first check avoids creating a lock file in a foreign directory. It passes any directory that already has
         // one, since another kvctl may be initialising it, so the check is repeated under the lock.
@@ -264,7 +264,7 @@ impl ClusterDir {
     ///
     /// # Errors
     /// The file cannot be read or parsed, or the directory is not private.
-    pub fn load(&self) -> Result<Option<LocalClusterState>, Error> {
+    pub(crate) fn load(&self) -> Result<Option<LocalClusterState>, Error> {
         let path = self.cluster_file();
         let Some(bytes) = read_bounded(&path, MAX_CLUSTER_FILE_BYTES)? else { return Ok(None) };
         check_private(&self.root, 0o700)?;
@@ -287,7 +287,7 @@ impl ClusterDir {
     ///
     /// # Errors
     /// The file cannot be replaced; the old one is in place.
-    pub fn save(&self, saved: &LocalClusterState) -> Result<(), Error> {
+    pub(crate) fn save(&self, saved: &LocalClusterState) -> Result<(), Error> {
         let bytes = serde_json::to_vec_pretty(saved).expect("invariant: plain structs serialize");
         Ok(write_private(&self.cluster_file(), &bytes)?)
     }
@@ -296,7 +296,7 @@ impl ClusterDir {
     ///
     /// # Errors
     /// Another kvctl holds the lock.
-    pub fn lock(&self) -> Result<ClusterLock, Error> {
+    pub(crate) fn lock(&self) -> Result<ClusterLock, Error> {
         let path = self.root.join(LOCK_FILE);
         match lock_file::take(&path) {
             Ok(file) => Ok(ClusterLock { _file: file }),
@@ -317,7 +317,7 @@ impl ClusterDir {
     ///
     /// # Errors
     /// A file could not be deleted. It is safe to retry.
-    pub fn remove_node(&self, node: &NodeName) -> Result<(), Error> {
+    pub(crate) fn remove_node(&self, node: &NodeName) -> Result<(), Error> {
         let path = self.node_dir(node);
         match fs::remove_dir_all(&path) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -331,7 +331,7 @@ impl ClusterDir {
     ///
     /// # Errors
     /// A file could not be deleted. It is safe to retry.
-    pub fn remove(&self, _lock: &ClusterLock) -> Result<(), Error> {
+    pub(crate) fn remove(&self, _lock: &ClusterLock) -> Result<(), Error> {
         let failed = |path: &Path, source| Error::Io { action: "remove", path: path.to_owned(), source };
         let entries = fs::read_dir(&self.root).map_err(|source| failed(&self.root, source))?;
         let mut paths: Vec<PathBuf> = entries
@@ -375,7 +375,7 @@ enum RemovalRank {
 ///
 /// # Errors
 /// It cannot be read or is longer than `max_bytes` bytes.
-pub fn read_bounded(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, Error> {
+pub(crate) fn read_bounded(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, Error> {
     match text_file::read_bytes(path, max_bytes) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -390,7 +390,7 @@ pub fn read_bounded(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, Erro
 ///
 /// # Errors
 /// The path belongs to another user, or is accessible to others.
-pub fn check_private(path: &Path, suggested_mode: u32) -> Result<(), Error> {
+pub(crate) fn check_private(path: &Path, suggested_mode: u32) -> Result<(), Error> {
     let metadata = match fs::metadata(path) {
         Ok(metadata) => metadata,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -406,12 +406,6 @@ pub fn check_private(path: &Path, suggested_mode: u32) -> Result<(), Error> {
         return Err(Error::Open { path: path.to_owned(), mode, desired: suggested_mode });
     }
     Ok(())
-}
-
-impl ClusterDir {
-    pub fn called(state_dir: &Path, dir_name: &str, cluster: &ClusterName) -> Self {
-        Self::with_dir_name(state_dir, dir_name, cluster)
-    }
 }
 
 #[cfg(test)]

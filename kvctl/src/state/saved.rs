@@ -15,7 +15,7 @@ pub(super) const VERSION: u32 = 1;
 /// The contents of `cluster.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct LocalClusterState {
+pub(crate) struct LocalClusterState {
     pub(super) version: u32,
     /// The current specification, including nodes that are being removed.
     pub draft: LocalSpec,
@@ -37,7 +37,7 @@ pub struct LocalClusterState {
 /// The binary and configuration file that a node starts with.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct NodeStartConfig {
+pub(crate) struct NodeStartConfig {
     /// The kvnode binary; if `None`, it is searched for.
     pub program: Option<PathBuf>,
     pub config: Option<PathBuf>,
@@ -46,18 +46,18 @@ pub struct NodeStartConfig {
 impl LocalClusterState {
     /// Creates the state of a new cluster.
     #[must_use]
-    pub fn new(spec: LocalSpec, program: Option<PathBuf>) -> Self {
+    pub(crate) fn new(spec: LocalSpec, program: Option<PathBuf>) -> Self {
         Self { version: VERSION, draft: spec, next: None, formed: false, program, config: None, nodes: BTreeMap::new() }
     }
 
     /// Starts a resize to `next`. `all` also includes the nodes that have yet to leave.
-    pub fn reshape(&mut self, all: &LocalSpec, next: &LocalSpec) {
+    pub(crate) fn reshape(&mut self, all: &LocalSpec, next: &LocalSpec) {
         self.draft = all.clone();
         self.next = if all == next { None } else { Some(next.clone()) };
     }
 
     /// Removes the highest-numbered node of a zone from the specification.
-    pub fn forget_last_of(&mut self, zone: &str) {
+    pub(crate) fn forget_last_of(&mut self, zone: &str) {
         for entry in self.draft.zones.iter_mut().filter(|entry| entry.name == zone) {
             entry.nodes = entry.nodes.saturating_sub(1);
         }
@@ -68,13 +68,13 @@ impl LocalClusterState {
 
     /// Returns a node's binary and configuration.
     #[must_use]
-    pub fn start_of(&self, node: &NodeName) -> NodeStartConfig {
+    pub(crate) fn start_of(&self, node: &NodeName) -> NodeStartConfig {
         let own = self.nodes.get(node.as_str()).cloned();
         own.unwrap_or_else(|| NodeStartConfig { program: self.program.clone(), config: self.config.clone() })
     }
 
     /// Sets a node's binary and configuration. Once all nodes agree, they become the cluster's default.
-    pub fn set_start(&mut self, topology: &Topology, node: &NodeName, start_config: NodeStartConfig) {
+    pub(crate) fn set_start(&mut self, topology: &Topology, node: &NodeName, start_config: NodeStartConfig) {
         self.nodes.insert(node.to_string(), start_config.clone());
         let all_nodes_agree = topology.nodes().iter().all(|node| self.start_of(&node.name) == start_config);
         if all_nodes_agree {
@@ -85,7 +85,7 @@ impl LocalClusterState {
     }
 
     /// Sets the binary for every node's next start, without restarting any.
-    pub fn set_program(&mut self, program: PathBuf) {
+    pub(crate) fn set_program(&mut self, program: PathBuf) {
         for start in self.nodes.values_mut() {
             start.program = Some(program.clone());
         }

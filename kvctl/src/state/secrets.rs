@@ -24,7 +24,7 @@ use crate::state::{self, ClusterDir, check_private, read_bounded};
 /// Maximum size of a secret, the same as in the daemon. A thousand tokens take 100 KiB, or more with long prefixes.
 const MAX_SECRET_BYTES: u64 = 1 << 20;
 /// Name of the token that `cluster up` makes for its context.
-pub const ADMIN_TOKEN: &str = "kvctl";
+pub(crate) const ADMIN_TOKEN: &str = "kvctl";
 pub(crate) const LOST_ADMIN_TOKEN_HINT: &str =
     "restore the file from a copy, or replace the lost token: kvctl token rotate --end-old";
 
@@ -69,14 +69,14 @@ impl From<certificates::WriteError> for Error {
 
 /// The paths of a certificate and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CertificatePaths {
+pub(crate) struct CertificatePaths {
     pub certificate: PathBuf,
     pub key: PathBuf,
 }
 
 /// Returns the path of the CA certificate that clients trust.
 #[must_use]
-pub fn ca_file(dir: &ClusterDir) -> PathBuf {
+pub(crate) fn ca_file(dir: &ClusterDir) -> PathBuf {
     dir.certificate_dir().join("ca.pem")
 }
 
@@ -86,7 +86,7 @@ pub(super) fn ca_key_file(dir: &ClusterDir) -> PathBuf {
 
 /// Returns the paths of a node's certificate and key.
 #[must_use]
-pub fn node_files(dir: &ClusterDir, node: &NodeName) -> CertificatePaths {
+pub(crate) fn node_files(dir: &ClusterDir, node: &NodeName) -> CertificatePaths {
     let dir = dir.certificate_dir();
     CertificatePaths { certificate: dir.join(format!("{node}.pem")), key: dir.join(format!("{node}-key.pem")) }
 }
@@ -95,7 +95,7 @@ pub fn node_files(dir: &ClusterDir, node: &NodeName) -> CertificatePaths {
 ///
 /// # Errors
 /// See [`Error`].
-pub fn ensure(dir: &ClusterDir, topology: &Topology, formed: bool) -> Result<(), Error> {
+pub(crate) fn ensure(dir: &ClusterDir, topology: &Topology, formed: bool) -> Result<(), Error> {
     ensure_planned(dir, &CertificatePlan::of_topology(topology), formed)
 }
 
@@ -103,7 +103,7 @@ pub fn ensure(dir: &ClusterDir, topology: &Topology, formed: bool) -> Result<(),
 ///
 /// # Errors
 /// See [`Error`].
-pub fn ensure_for_nodes<'a>(
+pub(crate) fn ensure_for_nodes<'a>(
     dir: &ClusterDir,
     nodes: impl Iterator<Item = (&'a NodeName, String)>,
     formed: bool,
@@ -155,14 +155,6 @@ pub(super) fn create_ca(dir: &ClusterDir) -> Result<CertificateAuthority, Error>
         .map_err(|source| Error::Certificate { whose: "the cluster".to_owned(), source })
 }
 
-/// Issues a new node certificate from the cluster's CA. A running node uses it after its next reload.
-///
-/// # Errors
-/// See [`Error`]; the old certificate stays in place.
-pub fn renew_node_certificate(dir: &ClusterDir, node: &NodeName, host: String) -> Result<(), Error> {
-    renew_planned(dir, &CertificatePlan::without_zones([(node, host)].into_iter()))
-}
-
 /// Issues every certificate of a plan again, each with a new key.
 pub(crate) fn renew_planned(dir: &ClusterDir, plan: &CertificatePlan<'_>) -> Result<(), Error> {
     let ca = load_ca(dir)?;
@@ -184,7 +176,7 @@ pub(crate) fn now_seconds() -> i64 {
 ///
 /// # Errors
 /// A file could not be removed.
-pub fn remove_node_certificate(dir: &ClusterDir, node: &NodeName) -> Result<(), Error> {
+pub(crate) fn remove_node_certificate(dir: &ClusterDir, node: &NodeName) -> Result<(), Error> {
     let CertificatePaths { certificate, key } = node_files(dir, node);
     for path in [key, certificate] {
         match std::fs::remove_file(&path) {
@@ -199,7 +191,7 @@ pub fn remove_node_certificate(dir: &ClusterDir, node: &NodeName) -> Result<(), 
 
 /// Returns the paths of the load balancer's certificate and key.
 #[must_use]
-pub fn balancer_files(dir: &ClusterDir) -> CertificatePaths {
+pub(crate) fn balancer_files(dir: &ClusterDir) -> CertificatePaths {
     let dir = dir.certificate_dir();
     CertificatePaths { certificate: dir.join("load-balancer.pem"), key: dir.join("load-balancer-key.pem") }
 }
@@ -210,7 +202,7 @@ pub fn balancer_files(dir: &ClusterDir) -> CertificatePaths {
 ///
 /// # Errors
 /// See [`Error`]; the old certificate stays in place.
-pub fn issue_balancer_certificate(dir: &ClusterDir, network: &Network, formed: bool) -> Result<(), Error> {
+pub(crate) fn issue_balancer_certificate(dir: &ClusterDir, network: &Network, formed: bool) -> Result<(), Error> {
     let domain = &network.domain();
     let mut names = vec![domain.clone(), network.balancer_names()];
     names.dedup();
@@ -234,7 +226,12 @@ fn balancer_domain_file(dir: &ClusterDir) -> PathBuf {
 ///
 /// # Errors
 /// See [`issue_balancer_certificate`].
-pub fn ensure_balancer_certificate(dir: &ClusterDir, network: &Network, formed: bool, until: i64) -> Result<(), Error> {
+pub(crate) fn ensure_balancer_certificate(
+    dir: &ClusterDir,
+    network: &Network,
+    formed: bool,
+    until: i64,
+) -> Result<(), Error> {
     let files = balancer_files(dir);
     check_private(&files.key, 0o600)?;
     let has_same_domain = read_text(&balancer_domain_file(dir))? == Some(network.domain());
@@ -320,7 +317,7 @@ fn ensure_admin_token(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
 ///
 /// # Errors
 /// The file is missing or corrupt.
-pub fn read_tokens(dir: &ClusterDir) -> Result<Vec<Entry>, Error> {
+pub(crate) fn read_tokens(dir: &ClusterDir) -> Result<Vec<Entry>, Error> {
     let path = dir.tokens_file();
     let text = read_text(&path)?.ok_or_else(|| Error::Lost { path: path.clone() })?;
     let tokens = Tokens::parse(&text).map_err(|source| Error::Tokens { path, source })?;
@@ -331,7 +328,7 @@ pub fn read_tokens(dir: &ClusterDir) -> Result<Vec<Entry>, Error> {
 ///
 /// # Errors
 /// The file cannot be written; the old one is in place.
-pub fn write_tokens(dir: &ClusterDir, entries: &[Entry]) -> Result<(), Error> {
+pub(crate) fn write_tokens(dir: &ClusterDir, entries: &[Entry]) -> Result<(), Error> {
     let mut entries = entries.to_vec();
     // Admin tokens come first, because an earlier release may read only the start of the file.
     entries.sort_by_key(|entry| entry.role != Role::Admin);
@@ -346,7 +343,7 @@ pub fn write_tokens(dir: &ClusterDir, entries: &[Entry]) -> Result<(), Error> {
 ///
 /// # Errors
 /// The file cannot be read.
-pub fn admin_token(dir: &ClusterDir) -> Result<Option<String>, Error> {
+pub(crate) fn admin_token(dir: &ClusterDir) -> Result<Option<String>, Error> {
     Ok(read_text(&dir.admin_token_file())?.map(|text| text.trim().to_owned()))
 }
 
@@ -354,7 +351,7 @@ pub fn admin_token(dir: &ClusterDir) -> Result<Option<String>, Error> {
 ///
 /// # Errors
 /// The file cannot be written; the old one is in place.
-pub fn write_admin_token(dir: &ClusterDir, token: &Token) -> Result<(), Error> {
+pub(crate) fn write_admin_token(dir: &ClusterDir, token: &Token) -> Result<(), Error> {
     Ok(write_private(&dir.admin_token_file(), format!("{}\n", token.secret_text()).as_bytes())?)
 }
 
@@ -362,7 +359,7 @@ pub fn write_admin_token(dir: &ClusterDir, token: &Token) -> Result<(), Error> {
 ///
 /// # Errors
 /// The system gives no random bytes.
-pub fn new_token(role: Role) -> Result<Token, Error> {
+pub(crate) fn new_token(role: Role) -> Result<Token, Error> {
     Ok(Token::from_random(role, random_bytes()?))
 }
 

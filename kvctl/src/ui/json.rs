@@ -12,7 +12,7 @@ impl Ui {
     ///
     /// # Errors
     /// See [`Ui::line`].
-    pub fn json<T: Serialize>(&self, document: &T) -> Result<(), CommandError> {
+    pub(crate) fn json<T: Serialize>(&self, document: &T) -> Result<(), CommandError> {
         self.line(serde_json::to_string_pretty(document).map_err(|error| serialization_error(&error))?)
     }
 
@@ -20,7 +20,7 @@ impl Ui {
     ///
     /// # Errors
     /// See [`Ui::line`].
-    pub fn json_line<T: Serialize>(&self, document: &T) -> Result<(), CommandError> {
+    pub(crate) fn json_line<T: Serialize>(&self, document: &T) -> Result<(), CommandError> {
         self.line(serde_json::to_string(document).map_err(|error| serialization_error(&error))?)
     }
 }

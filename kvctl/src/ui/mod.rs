@@ -7,14 +7,14 @@
 
 mod command_lines;
 pub(crate) mod idle_notice;
-pub mod json;
+pub(crate) mod json;
 pub(crate) mod keyboard;
-pub mod progress;
+pub(crate) mod progress;
 mod prompt;
 mod screen;
 mod spinners;
 mod stdout;
-pub mod table;
+pub(crate) mod table;
 mod wrap;
 
 use std::io::{self, IsTerminal};
@@ -25,11 +25,11 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::interruption::Interruption;
 use crate::settings::Settings;
-pub use crate::settings::output::{Color, OutputFormat, OutputMode};
+pub(crate) use crate::settings::output::{OutputFormat, OutputMode};
 
 /// A status colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tone {
+pub(crate) enum Tone {
     Good,
     Warning,
     Bad,
@@ -79,7 +79,7 @@ impl Ui {
     ///
     /// # Errors
     /// Standard output cannot be written. A closed pipe is no error.
-    pub fn line(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
+    pub(crate) fn line(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
         self.bytes(format!("{}\n", text.as_ref()).as_bytes())
     }
 
@@ -92,7 +92,7 @@ impl Ui {
     ///
     /// # Errors
     /// See [`Ui::line`].
-    pub fn advise(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
+    pub(crate) fn advise(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
         self.text(self.caller.complete(text.as_ref()))
     }
 
@@ -100,7 +100,7 @@ impl Ui {
     ///
     /// # Errors
     /// See [`Ui::line`].
-    pub fn outcome(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
+    pub(crate) fn outcome(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
         if self.quiet { Ok(()) } else { self.advise(text) }
     }
 
@@ -108,7 +108,7 @@ impl Ui {
     ///
     /// # Errors
     /// See [`Ui::line`].
-    pub fn picture(&self, text: &str) -> Result<(), CommandError> {
+    pub(crate) fn picture(&self, text: &str) -> Result<(), CommandError> {
         match Stream::Stdout.screen() {
             Some(screen) => self.bytes(redraw_sequence(text, usize::from(screen.rows)).as_bytes()),
             None => self.line(format!("{text}\n")),
@@ -117,7 +117,7 @@ impl Ui {
 
     /// Wraps text to the terminal's width, because [`Ui::picture`] clips long lines.
     #[must_use]
-    pub fn fitted(&self, sentence: &str) -> String {
+    pub(crate) fn fitted(&self, sentence: &str) -> String {
         let width = self.terminal_width();
         sentence.split('\n').map(|line| wrap::wrap_line(line, width)).collect::<Vec<_>>().join("\n")
     }
@@ -131,25 +131,25 @@ impl Ui {
     ///
     /// # Errors
     /// See [`Ui::line`].
-    pub fn value(&self, bytes: &[u8]) -> Result<(), CommandError> {
+    pub(crate) fn value(&self, bytes: &[u8]) -> Result<(), CommandError> {
         if io::stdout().is_terminal() { self.bytes(escape_for_terminal(bytes).as_bytes()) } else { self.bytes(bytes) }
     }
 
     /// Writes a note to standard error, except with `--quiet`. Write errors are ignored.
-    pub fn note(&self, text: impl AsRef<str>) {
+    pub(crate) fn note(&self, text: impl AsRef<str>) {
         if !self.quiet {
             print_stderr(&self.caller.complete(text.as_ref()));
         }
     }
 
     /// Writes a warning to standard error, even with `--quiet`.
-    pub fn warn(&self, text: impl AsRef<str>) {
+    pub(crate) fn warn(&self, text: impl AsRef<str>) {
         print_stderr(&self.caller.complete(text.as_ref()));
     }
 
     /// Colours a text, if colour is enabled.
     #[must_use]
-    pub fn paint(&self, tone: Tone, text: &str) -> String {
+    pub(crate) fn paint(&self, tone: Tone, text: &str) -> String {
         const BOLD_GREEN: &str = "\x1b[1;32m";
         const BOLD_YELLOW: &str = "\x1b[1;33m";
         const BOLD_RED: &str = "\x1b[1;31m";
@@ -168,7 +168,7 @@ impl Ui {
 
     /// Returns a display for concurrent progress tasks.
     #[must_use]
-    pub fn progress(&self) -> progress::ProgressDisplay {
+    pub(crate) fn progress(&self) -> progress::ProgressDisplay {
         progress::ProgressDisplay::new(self.terminal, self.quiet)
     }
 
@@ -177,7 +177,7 @@ impl Ui {
     ///
     /// # Errors
     /// The user typed something else, or there is no terminal (exit 13).
-    pub fn confirm(&self, what: &str, word: &str) -> Result<(), CommandError> {
+    pub(crate) fn confirm(&self, what: &str, word: &str) -> Result<(), CommandError> {
         if self.yes {
             return Ok(());
         }

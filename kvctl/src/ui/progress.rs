@@ -20,14 +20,14 @@ const FIRST_HEARTBEAT: Duration = Duration::from_secs(2);
 
 /// A display of concurrent tasks.
 #[derive(Debug, Clone)]
-pub struct ProgressDisplay {
+pub(crate) struct ProgressDisplay {
     terminal: bool,
     quiet: bool,
 }
 
 /// A task in progress. It disappears if it is dropped unfinished.
 #[derive(Debug, Clone)]
-pub struct ProgressTask {
+pub(crate) struct ProgressTask {
     spinner: Option<ProgressBar>,
     quiet: bool,
     state: Arc<Mutex<TaskState>>,
@@ -75,7 +75,7 @@ impl ProgressDisplay {
 
     /// Adds a task to the display.
     #[must_use]
-    pub fn task(&self, label: impl Into<String>) -> ProgressTask {
+    pub(crate) fn task(&self, label: impl Into<String>) -> ProgressTask {
         let now = clock::monotonic_now();
         let state = Arc::new(Mutex::new(TaskState {
             label: label.into(),
@@ -96,7 +96,7 @@ impl ProgressDisplay {
 
 impl ProgressTask {
     /// Updates what the task is waiting for. `what` may be empty.
-    pub fn waiting(&self, what: &str) {
+    pub(crate) fn waiting(&self, what: &str) {
         what.clone_into(&mut self.state.lock().awaited);
         self.beat();
     }
@@ -113,12 +113,12 @@ impl ProgressTask {
     }
 
     /// Marks the task as finished.
-    pub fn done(&self, text: &str) {
+    pub(crate) fn done(&self, text: &str) {
         self.finish('✔', text);
     }
 
     /// Marks the task as failed. The command reports the error itself.
-    pub fn failed(&self, text: &str) {
+    pub(crate) fn failed(&self, text: &str) {
         self.finish('✘', text);
     }
 

@@ -17,7 +17,7 @@ impl Ui {
     ///
     /// # Errors
     /// See [`Ui::line`].
-    pub fn bytes(&self, bytes: &[u8]) -> Result<(), CommandError> {
+    pub(crate) fn bytes(&self, bytes: &[u8]) -> Result<(), CommandError> {
         if self.is_output_closed() {
             return Ok(());
         }

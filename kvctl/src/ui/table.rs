@@ -25,13 +25,13 @@ pub(super) fn set_terminal_width(width: usize) {
 
 /// Draws rows under headings, without spaces at line ends. The leftmost columns are the most important.
 #[must_use]
-pub fn draw_table<const COLUMNS: usize>(headings: [&str; COLUMNS], rows: &[[String; COLUMNS]]) -> String {
+pub(crate) fn draw_table<const COLUMNS: usize>(headings: [&str; COLUMNS], rows: &[[String; COLUMNS]]) -> String {
     draw_ranked_table(headings, std::array::from_fn(|column| column), rows)
 }
 
 /// Like [`draw_table`], with `columns_by_importance` listing the column indexes from most to least important.
 #[must_use]
-pub fn draw_ranked_table<const COLUMNS: usize>(
+pub(crate) fn draw_ranked_table<const COLUMNS: usize>(
     headings: [&str; COLUMNS],
     columns_by_importance: [usize; COLUMNS],
     rows: &[[String; COLUMNS]],
@@ -109,13 +109,13 @@ fn fitting_columns<const COLUMNS: usize>(
 
 /// Bytes in binary units with one decimal, for example `1.2 MiB`.
 #[must_use]
-pub fn format_bytes(count: u64) -> String {
+pub(crate) fn format_bytes(count: u64) -> String {
     bytesize::ByteSize(count).display().iec().to_string()
 }
 
 /// A duration in its largest unit, for example `4m`.
 #[must_use]
-pub fn format_age(seconds: u64) -> String {
+pub(crate) fn format_age(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds}s"),
         60..3600 => format!("{}m", seconds / 60),

@@ -91,7 +91,7 @@ pub struct Operation {
 impl Operation {
     /// Returns the arrival time of the response, unless the outcome is unknown.
     #[must_use]
-    pub fn completed_at(&self) -> Option<u64> {
+    pub(crate) fn completed_at(&self) -> Option<u64> {
         match self.completion {
             Completion::Ok { at } | Completion::NotApplied { at } | Completion::NotMet { at, .. } => Some(at),
             Completion::Unknown => None,
@@ -100,12 +100,12 @@ impl Operation {
 }
 
 /// The capacity of a recorder: about 1 GiB, or a hundred times the longest test.
-pub const MAX_OPERATIONS: usize = 10_000_000;
+pub(crate) const MAX_OPERATIONS: usize = 10_000_000;
 
 /// The recorder already holds [`MAX_OPERATIONS`]. The operation was not recorded and must not be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the history is full: it holds {MAX_OPERATIONS} operations")]
-pub struct Full;
+pub(crate) struct Full;
 
 /// Identifies an in-flight operation in its recorder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub struct Recorder {
 
 impl Recorder {
     /// Records the start of a call, which must precede sending its first byte. The `observed` of a get is ignored.
-    pub fn begin(
+    pub(crate) fn begin(
         &self,
         client: ClientId,
         key: Arc<str>,
@@ -135,7 +135,7 @@ impl Recorder {
     }
 
     /// Records the outcome of a put or delete. The completion time is clamped to the start time.
-    pub fn complete(&self, ticket: OperationTicket, completion: Completion) {
+    pub(crate) fn complete(&self, ticket: OperationTicket, completion: Completion) {
         if let Some(operation) = self.operations.lock().get_mut(ticket.0) {
             operation.completion = clamp_to_start(completion, operation.invoked_at);
         }

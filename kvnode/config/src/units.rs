@@ -25,13 +25,13 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 }
 
 /// Parses a duration with [`times::parse_duration`].
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     times::parse_duration(text)
         .ok_or_else(|| format!("expected a duration such as 500ms, 2s or 1h30m (units ms, s, m, h, d), found {text:?}"))
 }
 
 /// Parses CIDR notation into an address and a prefix length. A bare address means a single host.
-pub fn parse_network(text: &str) -> Result<(IpAddr, u8), String> {
+pub(crate) fn parse_network(text: &str) -> Result<(IpAddr, u8), String> {
     let syntax_error = || format!("expected an address or a network such as 10.0.9.0/24, found {text:?}");
     let (address, length_text) = match text.split_once('/') {
         Some((address, length_text)) => (address, Some(length_text)),

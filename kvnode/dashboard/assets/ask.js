@@ -52,7 +52,7 @@ export async function look() {
   return { name: undefined, health, looks: [{ cluster, metrics }] };
 }
 
-/** What each node was asked in the last hour; see judge.js. Nodes of older releases do not tell. */
+/** What each node was asked in the last hour; see judge.js. A refusal only leaves the history empty. */
 export async function loads() {
   try {
     return byKvctl ? (await json("/loads.json")).loads : [await json("/v1/load")];

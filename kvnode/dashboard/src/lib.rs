@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 
 /// The path of the dashboard.
-pub const DASHBOARD_PATH: &str = "/ui/";
+pub(crate) const DASHBOARD_PATH: &str = "/ui/";
 /// The redirect target for `/ui`. It is relative, because a proxy may serve the node under a path prefix.
 const REDIRECT_TARGET: &str = "ui/";
 /// The path without its trailing slash, which is redirected.

@@ -92,7 +92,7 @@ impl Partitioner {
     }
 
     #[must_use]
-    pub fn partition_of(&self, key: &Key) -> PartitionId {
+    pub(crate) fn partition_of(&self, key: &Key) -> PartitionId {
         let mut hasher = SipHasher24::new_with_key(&self.hash_key);
         hasher.write(key.as_bytes());
         let top = hasher.finish().checked_shr(64 - u32::from(self.partition_bits)).unwrap_or(0);
@@ -107,7 +107,7 @@ impl Partitioner {
 
     /// Returns the key of the partition hash function, for the epoch's canonical encoding.
     #[must_use]
-    pub fn hash_key(&self) -> [u8; 16] {
+    pub(crate) fn hash_key(&self) -> [u8; 16] {
         self.hash_key
     }
 }

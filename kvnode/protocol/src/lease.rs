@@ -7,9 +7,9 @@
 /// Maximum lease duration, which bounds how long a crashed holder blocks others. Longer operations must renew.
 pub const MAX_LEASE_SECONDS: u32 = 3600;
 /// Maximum length of a lease id: enough for a UUID, or a name with a timestamp.
-pub const MAX_ID_BYTES: usize = 128;
+pub(crate) const MAX_ID_BYTES: usize = 128;
 /// Maximum length of the holder description: one line with user, host and purpose.
-pub const MAX_HOLDER_BYTES: usize = 256;
+pub(crate) const MAX_HOLDER_BYTES: usize = 256;
 
 const MICROS_PER_SECOND: u64 = 1_000_000;
 

@@ -27,7 +27,7 @@ const MAX_LEASE_RATE: NonZeroU32 = NonZeroU32::new(200).expect("positive");
 
 /// The resources that a node's tokens and its transfers share.
 #[derive(Debug)]
-pub struct NodeCapacity {
+pub(crate) struct NodeCapacity {
     /// The memory budget for request data and transfers, in bytes.
     pub(super) memory: FairSharePool,
     pub(super) lanes: Lanes,
@@ -47,7 +47,7 @@ pub struct NodeCapacity {
 impl NodeCapacity {
     /// Creates a capacity with these limits on memory and on requests in flight.
     #[must_use]
-    pub fn new(bytes: usize, requests: usize) -> Arc<Self> {
+    pub(crate) fn new(bytes: usize, requests: usize) -> Arc<Self> {
         Arc::new(Self {
             memory: FairSharePool::new(bytes),
             lanes: Lanes::default(),
@@ -64,26 +64,26 @@ impl NodeCapacity {
 
     /// Opens a token account with no resources in use.
     #[must_use]
-    pub fn open_account(self: &Arc<Self>) -> Arc<TokenAccount> {
+    pub(crate) fn open_account(self: &Arc<Self>) -> Arc<TokenAccount> {
         let id = self.accounts.fetch_add(1, Ordering::Relaxed);
         Arc::new(TokenAccount { capacity: Arc::clone(self), id, state: TokenAccountState::default() })
     }
 
     /// Bytes that are held or reserved, and their limit.
     #[must_use]
-    pub fn memory(&self) -> (usize, usize) {
+    pub(crate) fn memory(&self) -> (usize, usize) {
         (self.memory.used(), self.memory.limit())
     }
 
     /// Returns the number of requests in flight.
     #[must_use]
-    pub fn requests(&self) -> usize {
+    pub(crate) fn requests(&self) -> usize {
         self.request_slots.used()
     }
 
     /// Returns how many requests fill a busy token's window, or `None` if no request has waited for its turn lately.
     #[must_use]
-    pub fn window(&self) -> Option<f64> {
+    pub(crate) fn window(&self) -> Option<f64> {
         let (at, running) = (*self.last_full_window.lock())?;
         let running = f64::from(u32::try_from(running).unwrap_or(u32::MAX));
         (clock::monotonic_now() < at + FULL_WINDOW_REPORT_TIME).then_some(running)
@@ -103,7 +103,7 @@ impl NodeCapacity {
 
 /// The reason that a request was not admitted. It had no effect and may be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AdmissionRefusal {
+pub(crate) enum AdmissionRefusal {
     /// The token has used up its share of the requests in flight.
     Requests,
     /// The token has used up its share of the memory, and none was released in time.
@@ -120,12 +120,12 @@ pub enum AdmissionRefusal {
 
 impl AdmissionRefusal {
     /// All variants, in discriminant order.
-    pub const ALL: [Self; 6] =
+    pub(crate) const ALL: [Self; 6] =
         [Self::Requests, Self::Memory, Self::Paced, Self::Connections, Self::Watchers, Self::Rate];
 
     /// Returns the metric label.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Requests => "operations",
             Self::Memory => "memory",
@@ -139,7 +139,7 @@ impl AdmissionRefusal {
 
 /// One token's resource usage on this node.
 #[derive(Debug)]
-pub struct TokenAccount {
+pub(crate) struct TokenAccount {
     pub(super) capacity: Arc<NodeCapacity>,
     id: u64,
     pub(super) state: TokenAccountState,
@@ -167,7 +167,7 @@ pub(super) struct TokenAccountState {
 /// The metrics of one account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct AccountUsage {
+pub(crate) struct AccountUsage {
     /// Requests since the start, refused ones included.
     pub requests: u64,
     /// Refusals since the start, in the order of [`AdmissionRefusal::ALL`].
@@ -183,12 +183,12 @@ pub struct AccountUsage {
 impl TokenAccount {
     /// Returns the account's id, which is unique within its `NodeCapacity`.
     #[must_use]
-    pub fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
     /// Enables or disables pacing for this account. It is enabled by default.
-    pub fn set_pacing(&self, is_on: bool) {
+    pub(crate) fn set_pacing(&self, is_on: bool) {
         self.state.is_unpaced.store(!is_on, Ordering::Relaxed);
     }
 
@@ -197,25 +197,25 @@ impl TokenAccount {
         !self.state.is_unpaced.load(Ordering::Relaxed) && self.capacity.sharing.record(self.id, self.capacity.age(now))
     }
 
-    pub fn count_request(&self) {
+    pub(crate) fn count_request(&self) {
         self.state.requests.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub fn count_refusal(&self, refusal: AdmissionRefusal) {
+    pub(crate) fn count_refusal(&self, refusal: AdmissionRefusal) {
         self.state.refusals[refusal as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    pub fn set_watchers(&self, count: usize) {
+    pub(crate) fn set_watchers(&self, count: usize) {
         self.state.watchers.store(count, Ordering::Relaxed);
     }
 
     /// Charges one request to the rate limit, or returns how long the client must wait.
-    pub fn take_rate(&self, per_second: NonZeroU32, now: Instant) -> Result<(), Duration> {
+    pub(crate) fn take_rate(&self, per_second: NonZeroU32, now: Instant) -> Result<(), Duration> {
         self.state.rate.take(per_second, self.capacity.age(now))
     }
 
     /// Charges the additional operations of a request that [`TokenAccount::take_rate`] admitted.
-    pub fn add_to_rate(&self, per_second: NonZeroU32, operations: usize) {
+    pub(crate) fn add_to_rate(&self, per_second: NonZeroU32, operations: usize) {
         self.state.rate.add(per_second, operations);
     }
 
@@ -246,7 +246,7 @@ impl TokenAccount {
 
     /// Whether requests have waited for memory lately, while this account holds more than an eighth of it.
     #[must_use]
-    pub fn crowds_memory(&self, now: Instant) -> bool {
+    pub(crate) fn crowds_memory(&self, now: Instant) -> bool {
         let capacity = &self.capacity;
         let has_waited = capacity.last_wait.lock().is_some_and(|at| now < at + MEMORY_PRESSURE_WINDOW);
         let is_short = has_waited || capacity.waiting.load(Ordering::Relaxed) > 0;
@@ -254,7 +254,7 @@ impl TokenAccount {
     }
 
     #[must_use]
-    pub fn usage(&self) -> AccountUsage {
+    pub(crate) fn usage(&self) -> AccountUsage {
         let state = &self.state;
         AccountUsage {
             requests: state.requests.load(Ordering::Relaxed),

@@ -18,7 +18,7 @@ use super::slots::{FairSlots, SlotHandle};
 
 /// The table of all connections.
 #[derive(Debug)]
-pub struct ConnectionTable {
+pub(crate) struct ConnectionTable {
     limit: usize,
     /// How long an unclaimed connection is protected from eviction.
     grace: Duration,
@@ -79,7 +79,7 @@ impl ConnectionTableState {
 
 /// A connection's entry in the table. Dropping it removes the entry.
 #[derive(Debug)]
-pub struct ConnectionEntry {
+pub(crate) struct ConnectionEntry {
     table: Arc<ConnectionTable>,
     address: IpAddr,
     number: u64,
@@ -89,7 +89,7 @@ pub struct ConnectionEntry {
 
 impl ConnectionTable {
     #[must_use]
-    pub fn new(limit: usize, grace: Duration) -> Arc<Self> {
+    pub(crate) fn new(limit: usize, grace: Duration) -> Arc<Self> {
         let kept_for_unclaimed = limit / 16;
         let state = ConnectionTableState {
             open: 0,
@@ -101,7 +101,7 @@ impl ConnectionTable {
     }
 
     /// Registers a new connection. Returns `None` if the table is full and nothing can be evicted.
-    pub fn admit(self: &Arc<Self>, address: IpAddr, now: Instant) -> Option<ConnectionEntry> {
+    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr, now: Instant) -> Option<ConnectionEntry> {
         let mut state = self.state.lock();
         if state.open >= self.limit {
             let victim = state.victim(address, |opened| opened + self.grace <= now)?;
@@ -119,20 +119,20 @@ impl ConnectionTable {
 
     /// Returns the number of open connections.
     #[must_use]
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.state.lock().open
     }
 
     /// Returns the number of connections that `account` has claimed.
     #[must_use]
-    pub fn held_by(&self, account: &TokenAccount) -> usize {
+    pub(crate) fn held_by(&self, account: &TokenAccount) -> usize {
         self.state.lock().claimed.held_by(account.id())
     }
 }
 
 impl ConnectionEntry {
     /// Assigns the connection to `account` unless it has an owner. Returns false if the account's share is used up.
-    pub fn claim(&self, account: &Arc<TokenAccount>) -> bool {
+    pub(crate) fn claim(&self, account: &Arc<TokenAccount>) -> bool {
         if self.owner.get().is_some() {
             return true;
         }
@@ -155,17 +155,17 @@ impl ConnectionEntry {
 
     /// Returns the account that claimed this connection.
     #[must_use]
-    pub fn owner(&self) -> Option<&Arc<TokenAccount>> {
+    pub(crate) fn owner(&self) -> Option<&Arc<TokenAccount>> {
         self.owner.get().map(|(account, _)| account)
     }
 
     /// Signals the connection's task to close it.
-    pub fn evict(&self) {
+    pub(crate) fn evict(&self) {
         self.eviction.notify_one();
     }
 
     /// Resolves when the connection is evicted.
-    pub async fn evicted(&self) {
+    pub(crate) async fn evicted(&self) {
         self.eviction.notified().await;
     }
 }

@@ -29,10 +29,11 @@ mod window;
 #[cfg(test)]
 mod tests;
 
-pub use account::{AccountUsage, AdmissionRefusal, NodeCapacity, TokenAccount};
-pub use connections::{ConnectionEntry, ConnectionTable};
-pub use slots::{FairSlots, SlotHandle};
-pub use ticket::AdmissionTicket;
-pub use transfers::{PAGE_BYTES, TransferKind, TransferReservation};
-pub use turn::RequestCost;
+pub(crate) use account::{AdmissionRefusal, NodeCapacity, TokenAccount};
+pub(crate) use connections::{ConnectionEntry, ConnectionTable};
+pub(crate) use slots::{FairSlots, SlotHandle};
+pub(crate) use ticket::AdmissionTicket;
+pub use transfers::PAGE_BYTES;
+pub(crate) use transfers::TransferKind;
+pub(crate) use turn::RequestCost;
 pub(crate) use window::OPERATION_WORK;

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 /// A handle for releasing a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SlotHandle {
+pub(crate) struct SlotHandle {
     account: u64,
     number: u64,
 }
 
 /// The occupied slots, by account.
 #[derive(Debug)]
-pub struct FairSlots<T> {
+pub(crate) struct FairSlots<T> {
     limit: usize,
     count: usize,
     issued: u64,
@@ -23,13 +23,13 @@ pub struct FairSlots<T> {
 
 impl<T> FairSlots<T> {
     #[must_use]
-    pub fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Self { limit, count: 0, issued: 0, by_account: BTreeMap::new() }
     }
 
     /// Takes a slot and returns it with the displaced occupant, if any. Returns `None` if the account's share is used
     /// up.
-    pub fn take(&mut self, account: u64, occupant: T) -> Option<(SlotHandle, Option<T>)> {
+    pub(crate) fn take(&mut self, account: u64, occupant: T) -> Option<(SlotHandle, Option<T>)> {
         let mut displaced = None;
         if self.count >= self.limit {
             let (largest, slots) = self.by_account.iter().max_by_key(|(_, slots)| slots.len())?;
@@ -48,7 +48,7 @@ impl<T> FairSlots<T> {
     }
 
     /// Releases a slot and returns its occupant, or `None` if that was already displaced.
-    pub fn leave(&mut self, slot: SlotHandle) -> Option<T> {
+    pub(crate) fn leave(&mut self, slot: SlotHandle) -> Option<T> {
         let slots = self.by_account.get_mut(&slot.account)?;
         let occupant = slots.remove(&slot.number)?;
         if slots.is_empty() {
@@ -60,13 +60,13 @@ impl<T> FairSlots<T> {
 
     /// Returns the number of occupied slots.
     #[must_use]
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.count
     }
 
     /// Returns the number of slots that `account` holds.
     #[must_use]
-    pub fn held_by(&self, account: u64) -> usize {
+    pub(crate) fn held_by(&self, account: u64) -> usize {
         self.by_account.get(&account).map_or(0, BTreeMap::len)
     }
 }

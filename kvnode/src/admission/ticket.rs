@@ -25,7 +25,7 @@ const MAX_UNPACED_UPLOAD_BYTES: usize = 8 << 20;
 /// The resources charged to an account for one request or watch.
 #[derive(Debug)]
 #[must_use = "dropping it gives the share back"]
-pub struct AdmissionTicket {
+pub(crate) struct AdmissionTicket {
     account: Arc<TokenAccount>,
     is_watch: bool,
     bytes: usize,
@@ -64,22 +64,22 @@ impl Drop for MemoryWaitGuard<'_> {
 
 impl AdmissionTicket {
     /// Creates a request's admission ticket, which holds no resources yet.
-    pub fn new(account: Arc<TokenAccount>) -> Self {
+    pub(crate) fn new(account: Arc<TokenAccount>) -> Self {
         Self { account, is_watch: false, bytes: 0, has_slot: false, work: OPERATION_WORK, upload: 0, turn: None }
     }
 
     /// An empty ticket for a watch. It needs no in-flight slot, because watchers have their own limit.
-    pub fn for_watch(account: Arc<TokenAccount>) -> Self {
+    pub(crate) fn for_watch(account: Arc<TokenAccount>) -> Self {
         Self { account, is_watch: true, bytes: 0, has_slot: false, work: OPERATION_WORK, upload: 0, turn: None }
     }
 
     #[must_use]
-    pub fn account(&self) -> &Arc<TokenAccount> {
+    pub(crate) fn account(&self) -> &Arc<TokenAccount> {
         &self.account
     }
 
     /// Resizes the reservation to `bytes` without waiting. Returns false if the account may not have that much.
-    pub fn try_hold(&mut self, bytes: usize) -> bool {
+    pub(crate) fn try_hold(&mut self, bytes: usize) -> bool {
         if bytes <= self.bytes {
             self.hold(bytes);
             return true;
@@ -99,7 +99,7 @@ impl AdmissionTicket {
     }
 
     /// Resizes the reservation to `bytes` regardless of the limit, for data that is already in memory.
-    pub fn hold(&mut self, bytes: usize) {
+    pub(crate) fn hold(&mut self, bytes: usize) {
         let capacity = &self.account.capacity;
         let held_by_token = &self.account.state.bytes;
         if bytes > self.bytes {
@@ -113,7 +113,7 @@ impl AdmissionTicket {
 
     /// Resizes the reservation to `bytes`, waiting until the deadline. The size is capped at a fifth of the budget,
     /// which one greedy token always leaves free.
-    pub async fn reserve(&mut self, bytes: usize, deadline: Instant) -> Result<(), AdmissionRefusal> {
+    pub(crate) async fn reserve(&mut self, bytes: usize, deadline: Instant) -> Result<(), AdmissionRefusal> {
         let bytes = bytes.min(self.account.capacity.memory.limit() / 5);
         let must_queue = bytes > self.bytes && self.would_overtake_waiter();
         if !must_queue && self.try_hold(bytes) {
@@ -187,7 +187,7 @@ impl AdmissionTicket {
 
     /// Takes an in-flight slot and, if the token shares the node or uploads much, waits for a turn until the deadline.
     /// Fails with `Paced` if the turn does not come in time.
-    pub async fn start(
+    pub(crate) async fn start(
         &mut self,
         cost_class: RequestCost,
         now: Instant,
@@ -205,7 +205,7 @@ impl AdmissionTicket {
     }
 
     /// Moves `bytes` of the reservation to a new ticket, for data that may outlive the request.
-    pub fn split_off(&mut self, bytes: usize) -> Self {
+    pub(crate) fn split_off(&mut self, bytes: usize) -> Self {
         let mut other = Self::new(Arc::clone(&self.account));
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
@@ -213,20 +213,15 @@ impl AdmissionTicket {
         other
     }
 
-    /// Notes that the request turned out to be large.
-    pub fn mark_bulk(&mut self) {
-        self.note_response(LARGE_WORK);
-    }
-
     /// Records the size of the result, which predicts the work of the token's next requests.
-    pub fn note_response(&mut self, bytes: usize) {
+    pub(crate) fn note_response(&mut self, bytes: usize) {
         if let Some(turn) = &mut self.turn {
             turn.note_response(bytes);
         }
     }
 
     /// Releases the slot and the turn, but keeps the memory.
-    pub fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         self.turn = None;
         if self.upload > 0 {
             self.account.state.upload_bytes.fetch_sub(std::mem::take(&mut self.upload), Ordering::Relaxed);

@@ -19,7 +19,7 @@ const MAX_HELD_TO_FREE_RATIO: usize = 1;
 
 /// The purpose of a transfer between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TransferKind {
+pub(crate) enum TransferKind {
     /// This node reads a page for a listing or a watch of another node's client.
     Listing,
     /// This node reads a page for another node's repair, rebuild or rebalance.
@@ -44,7 +44,7 @@ pub(super) struct Lane {
 /// Memory that a transfer holds until this is dropped.
 #[derive(Debug)]
 #[must_use = "dropping it gives the memory back"]
-pub struct TransferReservation {
+pub(crate) struct TransferReservation {
     capacity: Arc<NodeCapacity>,
     transfer: TransferKind,
     bytes: usize,
@@ -53,7 +53,7 @@ pub struct TransferReservation {
 impl NodeCapacity {
     /// Reserves memory for a transfer. It waits only for earlier reservations of the same kind, so the caller must not
     /// hold one of those.
-    pub async fn reserve(self: &Arc<Self>, transfer: TransferKind, bytes: usize) -> TransferReservation {
+    pub(crate) async fn reserve(self: &Arc<Self>, transfer: TransferKind, bytes: usize) -> TransferReservation {
         let lane = &self.lanes[transfer as usize];
         let _head_of_queue = lane.queue.lock().await;
         loop {
@@ -76,7 +76,7 @@ impl NodeCapacity {
 
     /// The part of [`NodeCapacity::memory`] that transfers hold, in bytes.
     #[must_use]
-    pub fn transfer_bytes(&self) -> usize {
+    pub(crate) fn transfer_bytes(&self) -> usize {
         self.lanes.iter().map(|lane| lane.bytes.load(Ordering::Relaxed)).sum()
     }
 }

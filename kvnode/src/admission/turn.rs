@@ -19,7 +19,7 @@ pub(super) const LARGE_WORK: usize = 32 << 10;
 
 /// The cost class of a request, as far as it is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RequestCost {
+pub(crate) enum RequestCost {
     /// A get.
     Read,
     /// A put of a small value, or a delete.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-pub use kvnode_api::limits::{
+pub(crate) use kvnode_api::limits::{
     DEFAULT_TIMEOUT, MAX_ADMIN_BYTES, MAX_ANSWER_VALUE_BYTES, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS, MAX_HEAD_BYTES,
     MAX_LIST_KEYS, MAX_LIST_VALUES, MAX_TIMEOUT,
 };
@@ -16,17 +16,17 @@ pub use kvnode_api::limits::{
 /// leaves most of the store and peer queues to other requests.
 pub(super) const MAX_BATCHED_OPERATIONS: usize = 2048;
 /// The concurrency within one batch for operations that run individually. Each may read the largest value.
-pub const BATCH_CONCURRENCY: usize = 16;
+pub(crate) const BATCH_CONCURRENCY: usize = 16;
 /// How long a body may take to arrive: 1 MiB at 100 KiB/s.
-pub const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for forming or changing the ring, which takes a few round trips to each node.
-pub const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The response bytes that one connection may leave unread: the largest page of a listing, with room to spare.
-pub const MAX_UNSENT_BYTES: usize = 2 * MAX_ANSWER_VALUE_BYTES;
+pub(crate) const MAX_UNSENT_BYTES: usize = 2 * MAX_ANSWER_VALUE_BYTES;
 /// How long a read waits for its client to consume another of the earlier responses on the same connection.
-pub const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of watches per HTTP/2 connection. It has 128 more streams, so other requests are never blocked.
-pub const MAX_CONNECTION_WATCHES: usize = 512;
+pub(crate) const MAX_CONNECTION_WATCHES: usize = 512;
 /// Memory of a request besides its data: the longest head, and its task.
 pub(super) const REQUEST_OVERHEAD_BYTES: usize = MAX_HEAD_BYTES + 8 * 1024;
 /// Values above this size are scheduled as bulk work.
@@ -34,21 +34,15 @@ pub(super) const MAX_SMALL_VALUE_BYTES: usize = 16 * 1024;
 /// Memory of a page or a batch with [`MAX_ANSWER_VALUE_BYTES`] of values: as read, in base64, and as JSON.
 pub(super) const MAX_RESPONSE_MEMORY_BYTES: usize = 4 * MAX_ANSWER_VALUE_BYTES;
 /// How long a TLS handshake may take: two round trips around the world and a lost packet.
-pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The configurable limits. The limits on memory and operations apply only if the node supplies no shared `Capacity`.
+/// The configurable limits. Those on memory and operations are in `NodeCapacity`.
 #[derive(Debug, Clone)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// Defaults to 1 MiB, because a value passes through memory on every replica at once.
     pub max_value_bytes: usize,
     /// Defaults to 4096. A busy connection has about 128 KiB of buffers.
     pub max_connections: usize,
-    /// The maximum number of data operations in flight. Defaults to 1024; more would only add latency.
-    pub max_operations: usize,
-    /// Added to `max_answer_bytes` to form the single budget for all request data. Defaults to 128 MiB.
-    pub max_body_bytes: usize,
-    /// The other part of that budget. Defaults to 128 MiB.
-    pub max_answer_bytes: usize,
     /// Requests that take this long are logged. Defaults to 1 s, half of the default operation timeout.
     pub slow_request: Duration,
     /// The interval between checks of a connection; 5 s by default. A request head must arrive within two or three
@@ -68,9 +62,6 @@ impl Default for Limits {
         Self {
             max_value_bytes: kvnode_api::put::MAX_VALUE_BYTES,
             max_connections: 4096,
-            max_operations: 1024,
-            max_body_bytes: 128 * 1024 * 1024,
-            max_answer_bytes: 128 * 1024 * 1024,
             slow_request: Duration::from_secs(1),
             watch_interval: Duration::from_secs(5),
             drain_timeout: Duration::from_secs(10),
@@ -81,7 +72,7 @@ impl Default for Limits {
 
 /// A counter with a limit, like a semaphore that never waits. It is cheap to clone, and clones share the count.
 #[derive(Debug, Clone)]
-pub struct Gate {
+pub(crate) struct Gate {
     inner: Arc<GateState>,
 }
 
@@ -94,19 +85,19 @@ struct GateState {
 /// A permit that returns its amount to the [`Gate`] when dropped.
 #[derive(Debug)]
 #[must_use = "dropping it leaves the gate"]
-pub struct GatePermit {
+pub(crate) struct GatePermit {
     inner: Arc<GateState>,
     amount: usize,
 }
 
 impl Gate {
     #[must_use]
-    pub fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Self { inner: Arc::new(GateState { count: AtomicUsize::new(0), limit }) }
     }
 
     /// Acquires `amount`, or returns `None` if that would exceed the limit.
-    pub fn enter(&self, amount: usize) -> Option<GatePermit> {
+    pub(crate) fn enter(&self, amount: usize) -> Option<GatePermit> {
         let before = self.inner.count.fetch_add(amount, Ordering::Relaxed);
         let entered = GatePermit { inner: Arc::clone(&self.inner), amount };
         // When refused, dropping `entered` takes the amount back.
@@ -121,12 +112,12 @@ impl Gate {
 
     /// Returns the amount that is currently held.
     #[must_use]
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.inner.count.load(Ordering::Relaxed)
     }
 
     #[must_use]
-    pub fn limit(&self) -> usize {
+    pub(crate) fn limit(&self) -> usize {
         self.inner.limit
     }
 }

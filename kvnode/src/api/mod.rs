@@ -10,19 +10,22 @@
 mod body;
 mod handlers;
 mod item_json;
-pub mod limits;
+pub(crate) mod limits;
 mod outbox;
 mod problem;
 mod response;
 mod session;
 mod transport;
 
+pub(crate) use handlers::auth;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use handlers::fuzzing;
-pub use handlers::{audit, auth, conditional, service, ui};
-pub use kvnode_api::headers::{KV_ACKS, KV_CONSISTENCY, KV_EPOCH, KV_EXPIRES};
-pub use kvnode_api::{health, key_text, tokens, types};
-pub use transport::{connection, listener};
+pub use handlers::{audit, service};
+pub(crate) use kvnode_api::headers::{KV_ACKS, KV_CONSISTENCY, KV_EPOCH, KV_EXPIRES};
+pub(crate) use kvnode_api::key_text;
+pub use kvnode_api::{tokens, types};
+pub use transport::connection;
+pub(crate) use transport::listener;
 
 #[cfg(test)]
 mod tests;

@@ -69,7 +69,6 @@ kinds! {
     NO_RING = "no-ring", SERVICE_UNAVAILABLE, "The node has not joined a ring yet";
     RING_CHANGED = "ring-changed", SERVICE_UNAVAILABLE, "The ring changed during the request";
     OLD_REPLICA = "old-replica", SERVICE_UNAVAILABLE, "A replica runs a release without this kind of write";
-    OLD_NODE = "old-node", SERVICE_UNAVAILABLE, "A node runs a release without watches";
     WRONG_CLOCK = "wrong-clock", SERVICE_UNAVAILABLE, "The node's clock is wrong";
     NOT_AGREED = "not-agreed", SERVICE_UNAVAILABLE, "The nodes did not agree on a ring";
     DEADLINE = "deadline", GATEWAY_TIMEOUT, "The request timed out";

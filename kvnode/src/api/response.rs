@@ -19,7 +19,7 @@ use super::session::ConnectionSession;
 use crate::runtime::tasks::Tasks;
 
 /// A response with its whole body in memory.
-pub type HttpResponse = Response<Full<Bytes>>;
+pub(crate) type HttpResponse = Response<Full<Bytes>>;
 
 /// Converts text that this crate generated, and that is known to be visible ASCII.
 pub(super) fn header_value(text: String) -> HeaderValue {

@@ -32,6 +32,7 @@ use super::handlers::service::Api;
 use super::limits::Limits;
 use super::session::ConnectionSession;
 use super::tokens::{Entry, Role, Token, Tokens};
+use crate::admission::NodeCapacity;
 use crate::metrics::Metrics;
 
 /// A header value that makes `send_request` omit the header.
@@ -56,13 +57,20 @@ fn tokens() -> Tokens {
     Tokens::parse(&format!("{}{limited}\n", Role::ALL.map(line).concat())).expect("valid tokens")
 }
 
+const AMPLE_MEMORY: usize = 256 << 20;
+const AMPLE_OPERATIONS: usize = 1024;
+
 fn api(node: &FakeNode, limits: Limits) -> Api<FakeNode> {
     api_with_access(node, AccessPolicy::with_tokens(tokens(), false), limits)
 }
 
 fn api_with_access(node: &FakeNode, access: AccessPolicy, limits: Limits) -> Api<FakeNode> {
-    let memory = limits.max_body_bytes.saturating_add(limits.max_answer_bytes);
-    let capacity = crate::admission::NodeCapacity::new(memory, limits.max_operations);
+    Api::new(node.clone(), NodeCapacity::new(AMPLE_MEMORY, AMPLE_OPERATIONS), access, limits, Metrics::new(), 0xabc)
+}
+
+/// Builds an API whose requests share this much memory and this many operations.
+fn api_within(node: &FakeNode, limits: Limits, memory: usize, operations: usize) -> Api<FakeNode> {
+    let (access, capacity) = (AccessPolicy::with_tokens(tokens(), false), NodeCapacity::new(memory, operations));
     Api::new(node.clone(), capacity, access, limits, Metrics::new(), 0xabc)
 }
 

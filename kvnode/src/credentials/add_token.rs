@@ -13,7 +13,7 @@ use crate::api::tokens::{Entry, MAX_TOKENS, Tokens};
 const FILE_DESCRIPTION: &str = "the token file";
 
 /// Appends an entry, and creates the file if it is missing. Nothing is changed if the file would not be valid with it.
-pub fn add_token(path: &Path, entry: &Entry) -> Result<(), Error> {
+pub(crate) fn add_token(path: &Path, entry: &Entry) -> Result<(), Error> {
     let unreadable = |source| Error::Read { what: FILE_DESCRIPTION, path: path.to_owned(), source };
     let target = fs::canonicalize(path).or_else(|_| std::path::absolute(path)).map_err(unreadable)?;
 

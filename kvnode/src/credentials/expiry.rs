@@ -14,7 +14,7 @@ const FIRST_CHECK_DELAY: Duration = Duration::from_secs(60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// Checks the certificate periodically. Never returns.
-pub async fn warn_before_expiry() {
+pub(crate) async fn warn_before_expiry() {
     let mut pause = FIRST_CHECK_DELAY;
     loop {
         clock::sleep(pause).await;

@@ -12,7 +12,7 @@ use config::Config;
 ///
 /// # Errors
 /// Names the unusable file and the reason.
-pub fn verify(config: &Config, loaded: &LoadedCredentials) -> Result<(), Error> {
+pub(crate) fn verify(config: &Config, loaded: &LoadedCredentials) -> Result<(), Error> {
     let files = &loaded.files.credentials;
     let refused = |what, path: &std::path::Path, problem| Error::Content { what, path: path.to_owned(), problem };
     // The TLS configuration is built only to find the errors that startup would report.

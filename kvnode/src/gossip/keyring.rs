@@ -22,22 +22,22 @@ const VERSION: u8 = 1;
 const LABEL: &[u8] = b"kvnode gossip packet v1";
 /// Domain separation label that distinguishes key proofs from packets.
 const PROOF_LABEL: &[u8] = b"kvnode peer key proof v1";
-pub const NONCE_BYTES: usize = 24;
+pub(crate) const NONCE_BYTES: usize = 24;
 const KEY_BYTES: usize = 32;
 const ID_BYTES: usize = 8;
 const TAG_BYTES: usize = 16;
 const HEADER_BYTES: usize = 1 + ID_BYTES + NONCE_BYTES;
 /// Encryption overhead per packet.
-pub const ENCRYPTION_OVERHEAD_BYTES: usize = HEADER_BYTES + TAG_BYTES;
+pub(crate) const ENCRYPTION_OVERHEAD_BYTES: usize = HEADER_BYTES + TAG_BYTES;
 /// Maximum number of keys: the current, next and previous one, plus room for interrupted rotations.
-pub const MAX_KEYS: usize = 8;
+pub(crate) const MAX_KEYS: usize = 8;
 
 /// Proof of possession of a key: the authentication tag of an empty message under a nonce that both sides know.
 pub(crate) type KeyProof = [u8; TAG_BYTES];
 
 /// Identifies a key without revealing it: the first 8 bytes of its SHA-256.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct KeyId([u8; ID_BYTES]);
+pub(crate) struct KeyId([u8; ID_BYTES]);
 
 impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -47,16 +47,11 @@ impl fmt::Display for KeyId {
 
 /// A secret of 32 bytes that the caller drew at random.
 #[derive(Clone, PartialEq, Eq)]
-pub struct GossipKey([u8; KEY_BYTES]);
+pub(crate) struct GossipKey([u8; KEY_BYTES]);
 
 impl GossipKey {
-    /// Creates a gossip key from random bytes.
     #[must_use]
-    pub const fn from_bytes(bytes: [u8; KEY_BYTES]) -> Self {
-        Self(bytes)
-    }
-    #[must_use]
-    pub fn id(&self) -> KeyId {
+    pub(crate) fn id(&self) -> KeyId {
         let mut id = [0; ID_BYTES];
         id.copy_from_slice(&Sha256::digest(self.0)[..ID_BYTES]);
         KeyId(id)
@@ -71,7 +66,7 @@ impl fmt::Debug for GossipKey {
 
 /// A keyring file is invalid. Line numbers start at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ParseError {
+pub(crate) enum ParseError {
     #[error("the keyring is empty; it needs one base64 key of 32 bytes per line, and the first one encrypts")]
     Empty,
     #[error("line {line}: the keyring has more than {MAX_KEYS} keys; remove old ones")]
@@ -82,32 +77,9 @@ pub enum ParseError {
     Twice { line: usize },
 }
 
-/// The keyring is full.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the keyring already has {MAX_KEYS} keys; remove an old one first")]
-pub struct InstallError;
-
-/// The key to activate is not installed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("key {id} is not installed here")]
-pub struct UseError {
-    pub id: KeyId,
-}
-
-/// A key could not be removed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum RemoveError {
-    /// The key currently encrypts packets.
-    #[error("key {id} is in use; switch to another key first")]
-    InUse { id: KeyId },
-    /// The key is not installed; it may already have been removed.
-    #[error("key {id} is not installed here")]
-    Unknown { id: KeyId },
-}
-
 /// A packet could not be decrypted. The caller should drop and count it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum OpenError {
+pub(crate) enum OpenError {
     /// The packet is too short or has a different format version.
     #[error("not an encrypted gossip packet of version {VERSION}")]
     Malformed,
@@ -122,25 +94,24 @@ pub enum OpenError {
 /// Encryption failed, which happens only for input beyond the cipher's size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("cannot encrypt the packet")]
-pub struct SealError;
+pub(crate) struct SealError;
 
 #[derive(Clone)]
 struct KeyringEntry {
-    key: GossipKey,
     id: KeyId,
     cipher: XChaCha20Poly1305,
 }
 
 impl KeyringEntry {
-    fn new(key: GossipKey) -> Self {
+    fn new(key: &GossipKey) -> Self {
         let cipher = XChaCha20Poly1305::new(&key.0.into());
-        Self { id: key.id(), key, cipher }
+        Self { id: key.id(), cipher }
     }
 }
 
 /// One to [`MAX_KEYS`] gossip keys. The first one encrypts packets.
 #[derive(Clone)]
-pub struct Keyring {
+pub(crate) struct Keyring {
     entries: Vec<KeyringEntry>,
 }
 
@@ -151,23 +122,23 @@ impl fmt::Debug for Keyring {
 }
 
 impl Keyring {
-    /// Creates a keyring with one key.
-    #[must_use]
-    pub fn new(key: GossipKey) -> Self {
-        Self { entries: vec![KeyringEntry::new(key)] }
+    /// Creates a keyring with one key for each byte, which that key repeats.
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub(crate) fn of_repeated(bytes: &[u8]) -> Self {
+        Self { entries: bytes.iter().map(|byte| KeyringEntry::new(&GossipKey([*byte; KEY_BYTES]))).collect() }
     }
 
     /// Reads a keyring file: one base64 key per line, the first in use; blank lines are skipped.
     ///
     /// # Errors
     /// Reports the first invalid line.
-    pub fn parse(text: &str) -> Result<Self, ParseError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ParseError> {
         let mut entries: Vec<KeyringEntry> = Vec::new();
         let lines = text.lines().enumerate().map(|(index, line)| (index + 1, line.trim()));
         for (line, content) in lines.filter(|(_, content)| !content.is_empty()) {
             let bytes = STANDARD.decode(content).map_err(|_| ParseError::NotAKey { line })?;
             let key: [u8; KEY_BYTES] = bytes.try_into().map_err(|_| ParseError::NotAKey { line })?;
-            let entry = KeyringEntry::new(GossipKey(key));
+            let entry = KeyringEntry::new(&GossipKey(key));
             if entries.iter().any(|other| other.id == entry.id) {
                 return Err(ParseError::Twice { line });
             }
@@ -179,63 +150,16 @@ impl Keyring {
         if entries.is_empty() { Err(ParseError::Empty) } else { Ok(Self { entries }) }
     }
 
-    /// Serializes the keys for [`Keyring::parse`]. The result is secret; write it only to a private file.
-    #[must_use]
-    pub fn to_secret_text(&self) -> String {
-        self.entries.iter().map(|entry| STANDARD.encode(entry.key.0) + "\n").collect()
-    }
-
     /// Ids of all keys, the one in use first.
-    pub fn ids(&self) -> impl Iterator<Item = KeyId> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = KeyId> {
         self.entries.iter().map(|entry| entry.id)
-    }
-
-    /// Adds a key for decryption only. Does nothing if it is already installed.
-    ///
-    /// # Errors
-    /// If the keyring is full.
-    pub fn install(&mut self, key: GossipKey) -> Result<(), InstallError> {
-        let entry = KeyringEntry::new(key);
-        if self.entries.iter().any(|other| other.id == entry.id) {
-            return Ok(());
-        }
-        if self.entries.len() >= MAX_KEYS {
-            return Err(InstallError);
-        }
-        self.entries.push(entry);
-        Ok(())
-    }
-
-    /// Makes this the encryption key. Install it on every node first.
-    ///
-    /// # Errors
-    /// If it is not installed.
-    pub fn use_key(&mut self, id: KeyId) -> Result<(), UseError> {
-        let index = self.entries.iter().position(|entry| entry.id == id).ok_or(UseError { id })?;
-        self.entries[..=index].rotate_right(1);
-        Ok(())
-    }
-
-    /// Removes a key. Switch every node to another key first.
-    ///
-    /// # Errors
-    /// If it is in use or not there.
-    pub fn remove(&mut self, id: KeyId) -> Result<(), RemoveError> {
-        match self.entries.iter().position(|entry| entry.id == id) {
-            None => Err(RemoveError::Unknown { id }),
-            Some(0) => Err(RemoveError::InUse { id }),
-            Some(index) => {
-                self.entries.remove(index);
-                Ok(())
-            }
-        }
     }
 
     /// Encrypts `content`. The nonce must be random and never reused.
     ///
     /// # Errors
     /// Only for contents beyond the cipher's bound of gigabytes.
-    pub fn seal(&self, content: &[u8], nonce: [u8; NONCE_BYTES]) -> Result<Vec<u8>, SealError> {
+    pub(crate) fn seal(&self, content: &[u8], nonce: [u8; NONCE_BYTES]) -> Result<Vec<u8>, SealError> {
         let entry = &self.entries[0];
         let aad = associated_data(entry.id);
         let payload = Payload { msg: content, aad: &aad };
@@ -252,7 +176,7 @@ impl Keyring {
     ///
     /// # Errors
     /// If it was not sealed with one of the keys.
-    pub fn open(&self, sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
+    pub(crate) fn open(&self, sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
         if sealed.len() < ENCRYPTION_OVERHEAD_BYTES || sealed[0] != VERSION {
             return Err(OpenError::Malformed);
         }
@@ -298,20 +222,16 @@ mod tests {
 
     const NONCE: [u8; NONCE_BYTES] = [7; NONCE_BYTES];
 
-    fn key(byte: u8) -> GossipKey {
-        GossipKey::from_bytes([byte; KEY_BYTES])
-    }
-
     #[test]
     fn sealed_bytes_are_pinned() {
-        let sealed = Keyring::new(key(1)).seal(b"hello", NONCE).unwrap();
+        let sealed = Keyring::of_repeated(&[1]).seal(b"hello", NONCE).unwrap();
         let hex = hex::encode(sealed);
         insta::assert_snapshot!(hex, @"0172cd6e8422c407fb070707070707070707070707070707070707070707070707f549e484d2c62f22ecee36e38e50b9fb64489af514");
     }
 
     #[test]
     fn tampered_packet_fails_to_decrypt() {
-        let ring = Keyring::new(key(1));
+        let ring = Keyring::of_repeated(&[1]);
         let sealed = ring.seal(b"hello", NONCE).unwrap();
         assert_eq!(ring.open(&sealed).unwrap(), b"hello");
         for index in 0..sealed.len() {
@@ -322,30 +242,18 @@ mod tests {
         for length in 0..sealed.len() {
             assert!(ring.open(&sealed[..length]).is_err(), "{length} bytes");
         }
-        assert_eq!(Keyring::new(key(2)).open(&sealed), Err(OpenError::UnknownKey));
+        assert_eq!(Keyring::of_repeated(&[2]).open(&sealed), Err(OpenError::UnknownKey));
     }
 
     #[test]
     fn a_rotation_never_locks_a_node_out() {
-        let (mut here, mut there) = (Keyring::new(key(1)), Keyring::new(key(1)));
-        let (old, new) = (key(1).id(), key(2).id());
-        let talk = |here: &Keyring, there: &Keyring| {
-            assert!(there.open(&here.seal(b"x", NONCE).unwrap()).is_ok());
-            assert!(here.open(&there.seal(b"x", NONCE).unwrap()).is_ok());
-        };
-        assert_eq!(here.use_key(new), Err(UseError { id: new }));
-        here.install(key(2)).unwrap();
-        talk(&here, &there);
-        there.install(key(2)).unwrap();
-        here.use_key(new).unwrap();
-        talk(&here, &there);
-        there.use_key(new).unwrap();
-        assert_eq!(here.remove(new), Err(RemoveError::InUse { id: new }));
-        here.remove(old).unwrap();
-        talk(&here, &there);
-        there.remove(old).unwrap();
-        assert_eq!(there.remove(old), Err(RemoveError::Unknown { id: old }));
-        talk(&here, &there);
+        let steps = [&[1][..], &[1, 2], &[2, 1], &[2]].map(Keyring::of_repeated);
+        for (here_step, here) in steps.iter().enumerate() {
+            for (there_step, there) in steps.iter().enumerate() {
+                let opens = there.open(&here.seal(b"x", NONCE).unwrap()).is_ok();
+                assert!(opens || here_step.abs_diff(there_step) > 1, "from step {here_step} to {there_step}");
+            }
+        }
     }
 
     #[test]
@@ -363,13 +271,12 @@ mod tests {
         }
         let ring = Keyring::parse(&good).unwrap();
         assert_eq!(format!("{ring:?}"), "[KeyId([114, 205, 110, 132, 34, 196, 7, 251])]");
-        assert_eq!(Keyring::parse(&ring.to_secret_text()).unwrap().ids().collect::<Vec<_>>(), vec![key(1).id()]);
     }
 
     proptest! {
         #[test]
         fn encryption_round_trips_and_rejects_random_bytes(content: Vec<u8>, nonce: [u8; NONCE_BYTES], noise: Vec<u8>) {
-            let ring = Keyring::new(key(3));
+            let ring = Keyring::of_repeated(&[3]);
             let sealed = ring.seal(&content, nonce).unwrap();
             prop_assert_eq!(sealed.len(), content.len() + ENCRYPTION_OVERHEAD_BYTES);
             prop_assert_eq!(ring.open(&sealed), Ok(content));

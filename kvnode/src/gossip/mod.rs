@@ -3,7 +3,7 @@
 //!
 //! Reading order: `packet` (messages), `keyring` (encryption), `record` (the encoding of one member).
 
-pub mod keyring;
-pub mod packet;
+pub(crate) mod keyring;
+pub(crate) mod packet;
 mod record;
 pub(crate) mod saved_peers;

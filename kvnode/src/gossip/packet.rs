@@ -9,18 +9,18 @@ use std::sync::Arc;
 use protocol::membership::message::{Accusation, MemberStatus, MemberUpdate, Packet, PacketBody, StateExchange};
 
 use super::keyring::ENCRYPTION_OVERHEAD_BYTES;
-pub use super::record::DecodeError;
+pub(crate) use super::record::DecodeError;
 use super::record::{
     Reader, get_address, get_incarnation, get_member, get_node, put_address, put_incarnation, put_member, put_node,
     versioned_reader,
 };
 
 /// Maximum size of an encrypted datagram. Fits the smallest usual path MTU, with room for IPv6 and tunnels.
-pub const MAX_DATAGRAM: usize = 1400;
+pub(crate) const MAX_DATAGRAM: usize = 1400;
 /// Maximum size of a packet before encryption.
-pub const MAX_PACKET: usize = MAX_DATAGRAM - ENCRYPTION_OVERHEAD_BYTES;
+pub(crate) const MAX_PACKET: usize = MAX_DATAGRAM - ENCRYPTION_OVERHEAD_BYTES;
 /// Maximum size of an encoded exchange; in practice enough for 4096 members.
-pub const MAX_EXCHANGE: usize = 1 << 20;
+pub(crate) const MAX_EXCHANGE: usize = 1 << 20;
 /// Maximum number of members in a state exchange.
 const MAX_MEMBERS: usize = 4096;
 const VERSION: u8 = 1;
@@ -43,7 +43,7 @@ const TAG_LEFT: u8 = 3;
 /// An encoded message exceeds its limit of bytes or members. The caller should drop and count it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{length} {} exceed the limit of {max}", if *max == MAX_MEMBERS { "members" } else { "bytes" })]
-pub struct TooLarge {
+pub(crate) struct TooLarge {
     pub length: usize,
     pub max: usize,
 }
@@ -52,7 +52,7 @@ pub struct TooLarge {
 ///
 /// # Errors
 /// If it is longer than [`MAX_PACKET`].
-pub fn encode(packet: &Packet) -> Result<Vec<u8>, TooLarge> {
+pub(crate) fn encode(packet: &Packet) -> Result<Vec<u8>, TooLarge> {
     let estimated_packet_bytes = 512;
     let mut bytes = Vec::with_capacity(estimated_packet_bytes);
     bytes.push(VERSION);
@@ -70,7 +70,7 @@ pub fn encode(packet: &Packet) -> Result<Vec<u8>, TooLarge> {
 ///
 /// # Errors
 /// If the bytes are not a valid packet.
-pub fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
     if bytes.len() > MAX_PACKET {
         return Err(DecodeError::TooLong);
     }
@@ -87,7 +87,7 @@ pub fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
 ///
 /// # Errors
 /// If it has too many members, or is longer than [`MAX_EXCHANGE`].
-pub fn encode_exchange(exchange: &StateExchange) -> Result<Vec<u8>, TooLarge> {
+pub(crate) fn encode_exchange(exchange: &StateExchange) -> Result<Vec<u8>, TooLarge> {
     let mut bytes = Vec::with_capacity(ESTIMATED_MEMBER_BYTES * (1 + exchange.members.len()));
     bytes.push(VERSION);
     put_member(&mut bytes, &exchange.sender);
@@ -105,7 +105,7 @@ pub fn encode_exchange(exchange: &StateExchange) -> Result<Vec<u8>, TooLarge> {
 ///
 /// # Errors
 /// If the bytes are not a valid exchange.
-pub fn decode_exchange(bytes: &[u8]) -> Result<StateExchange, DecodeError> {
+pub(crate) fn decode_exchange(bytes: &[u8]) -> Result<StateExchange, DecodeError> {
     if bytes.len() > MAX_EXCHANGE {
         return Err(DecodeError::TooLong);
     }

@@ -12,7 +12,7 @@ use protocol::reader::{ErrorKind, ReadError};
 
 /// Gossip data is malformed and must be dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum DecodeError {
+pub(crate) enum DecodeError {
     #[error("the data is truncated")]
     Truncated,
     /// There are trailing bytes, or the input exceeds the size limit.

@@ -17,7 +17,7 @@ use super::{Label, Labels, Operation};
 /// Lowest and one past the highest HTTP status that is counted.
 const STATUSES: std::ops::Range<u16> = 200..512;
 /// Number of latency buckets. They double from 100 µs (a local read) to about 13 s.
-pub const LATENCY_BUCKETS: usize = 18;
+pub(crate) const LATENCY_BUCKETS: usize = 18;
 /// The index of the bucket for latencies above every bound.
 const OVERFLOW_BUCKET: usize = LATENCY_BUCKETS;
 /// Number of latency buckets, including the overflow bucket.
@@ -25,13 +25,13 @@ const BUCKETS_WITH_OVERFLOW: usize = LATENCY_BUCKETS + 1;
 
 /// Returns the upper bound of a latency bucket, in microseconds.
 #[must_use]
-pub const fn bucket_bound_micros(column: usize) -> u64 {
+pub(crate) const fn bucket_bound_micros(column: usize) -> u64 {
     100 << column
 }
 
 /// A snapshot of the cumulative counters for data requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RequestSnapshot {
+pub(crate) struct RequestSnapshot {
     /// Wall time of the snapshot.
     pub at_micros: u64,
     /// Number of gets and listings, including gets in batches.

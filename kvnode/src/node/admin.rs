@@ -14,7 +14,7 @@ use super::operation::MemberState;
 
 /// The reason that an API request for another node got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RelayError {
+pub(crate) enum RelayError {
     /// The request did not reach the node's API.
     Unreachable,
     /// The request may have been executed.
@@ -23,7 +23,7 @@ pub enum RelayError {
 
 /// A requested ring change, by node name. A node that is already in the requested state is left alone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct RingChange {
+pub(crate) struct RingChange {
     /// Nodes that get their share of the data: members that are not in the ring yet, or were drained.
     pub add: Vec<NodeName>,
     /// Nodes to empty and keep in the ring.
@@ -42,7 +42,7 @@ pub struct RingChange {
 
 /// The result, or predicted result, of a ring change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RingChangeOutcome {
+pub(crate) struct RingChangeOutcome {
     /// The epoch that starts the change; the current one for a no-op or a dry run.
     pub epoch: EpochNumber,
     /// Number of partition replicas that move to another node.
@@ -55,7 +55,7 @@ pub struct RingChangeOutcome {
 
 /// The result, or predicted result, of a forced recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecoveryOutcome {
+pub(crate) struct RecoveryOutcome {
     /// The forced epoch; the current one for a dry run.
     pub epoch: EpochNumber,
     /// The nodes that came back without their data.
@@ -70,7 +70,7 @@ pub struct RecoveryOutcome {
 
 /// A failed ring change. The ring is unchanged, except possibly after `Unconfirmed`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RingChangeError {
+pub(crate) enum RingChangeError {
     #[error("there is no ring yet")]
     NoRing,
     /// Some names match neither a ring node nor a live member.
@@ -92,7 +92,7 @@ pub enum RingChangeError {
 
 /// A failed lease request. It is safe to retry with the same id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LeaseError {
+pub(crate) enum LeaseError {
     /// The store is overloaded. Nothing was changed.
     #[error("the write queue is full")]
     Overloaded,
@@ -103,7 +103,7 @@ pub enum LeaseError {
 
 /// One named check of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProbeCheck {
+pub(crate) struct ProbeCheck {
     /// Stable name, for example `ring`.
     pub name: &'static str,
     /// The reason for the failure; `None` if the check passes.
@@ -112,7 +112,7 @@ pub struct ProbeCheck {
 
 /// A request to form the first ring.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BootstrapParams {
+pub(crate) struct BootstrapParams {
     /// The exact nodes of the ring. The request fails unless all are alive and agree.
     pub nodes: Vec<NodeName>,
     /// The replication factor, from 1 to the number of nodes.
@@ -123,7 +123,7 @@ pub struct BootstrapParams {
 
 /// The result of a successful bootstrap.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BootstrapOutcome {
+pub(crate) struct BootstrapOutcome {
     pub cluster: ClusterId,
     /// The ring's epoch number, which is 1 after a first bootstrap.
     pub epoch: EpochNumber,
@@ -133,7 +133,7 @@ pub struct BootstrapOutcome {
 
 /// A failed bootstrap. No ring was formed, except possibly after `Unconfirmed`. A retry is always safe.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum BootstrapError {
+pub(crate) enum BootstrapError {
     /// Some named nodes are not known or not alive.
     #[error("some of the named nodes are not up, as seen from this node: {}", join_names(missing))]
     Missing { missing: Vec<NodeName> },
@@ -157,7 +157,7 @@ fn join_names(names: &[NodeName]) -> String {
 
 /// A snapshot of one node's view of the cluster.
 #[derive(Debug, Clone)]
-pub struct ClusterView {
+pub(crate) struct ClusterView {
     /// The id of the node that produced this view.
     pub this: NodeId,
     /// The cluster id; `None` before bootstrap.
@@ -180,7 +180,7 @@ pub struct ClusterView {
 
 /// An entry of the ring's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EpochView {
+pub(crate) struct EpochView {
     pub number: EpochNumber,
     /// When the epoch was proposed, or adopted by this node, in wall-clock microseconds.
     pub at_micros: u64,
@@ -190,7 +190,7 @@ pub struct EpochView {
 
 /// A change of the ring under way.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RingChangeView {
+pub(crate) struct RingChangeView {
     /// The node that proposed the current epoch.
     pub author: NodeName,
     /// The time of the proposal, in wall microseconds.
@@ -207,7 +207,7 @@ pub struct RingChangeView {
 
 /// A member as this node sees it.
 #[derive(Debug, Clone)]
-pub struct NodeView {
+pub(crate) struct NodeView {
     /// The member's id, as stored in its data directory.
     pub id: NodeId,
     pub name: NodeName,
@@ -237,7 +237,7 @@ pub struct NodeView {
 
 /// A node's wall clock, compared with that of the reporting node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ClockView {
+pub(crate) struct ClockView {
     /// The offset from the reporting node's clock; positive if ahead.
     pub ahead_micros: i64,
     /// The error bound of the clock offset.
@@ -248,7 +248,7 @@ pub struct ClockView {
 
 /// A node's statistics about itself.
 #[derive(Debug, Clone, Default)]
-pub struct LocalView {
+pub(crate) struct LocalView {
     /// Free space on the store's disk; `None` for an in-memory store.
     pub disk: Option<crate::storage::DiskSpace>,
     /// The name of the node's storage engine.
@@ -288,7 +288,7 @@ pub struct LocalView {
 
 /// The progress of a node's running or last full repair.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RepairView {
+pub(crate) struct RepairView {
     /// The number of repairs that operators had requested when this one began.
     pub number: u64,
     pub running: bool,

@@ -16,7 +16,7 @@ mod lease;
 mod membership;
 #[expect(clippy::module_inception, reason = "the handle of a node is a node")]
 pub mod node;
-pub mod operation;
+pub(crate) mod operation;
 mod outcomes;
 mod parts;
 mod peer_service;
@@ -25,11 +25,12 @@ mod replica;
 mod ring;
 pub mod service;
 mod status;
-pub mod watch;
+pub(crate) mod watch;
 
 #[cfg(test)]
 mod tests;
 
-pub use self::membership::{gossip, identity, lineage};
-pub use self::replica::claim;
-pub use self::ring::{adoption, recovery};
+pub use self::membership::gossip;
+pub(crate) use self::membership::{identity, lineage};
+pub(crate) use self::replica::claim;
+pub(crate) use self::ring::adoption;

@@ -33,46 +33,46 @@ use super::watch::{NoticeStream, WatchError, WatchQuery, watcher};
 use crate::admission::{NodeCapacity, TokenAccount};
 use crate::metrics::Metrics;
 
-pub use super::parts::NodeParts;
+pub(crate) use super::parts::NodeParts;
 
 /// A running node. Cheap to clone.
 #[derive(Clone)]
-pub struct Node {
+pub(crate) struct Node {
     pub(super) groups: Arc<Groups>,
 }
 
 impl Node {
     /// Loads the ring kept in the store, if any, and starts the loops. Transfers share `capacity` with the API's requests.
-    pub fn start(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, adoption::LoadError> {
+    pub(crate) fn start(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, adoption::LoadError> {
         Ok(Self { groups: Arc::new(Groups::start(parts, capacity)?) })
     }
 
     #[must_use]
-    pub fn capacity(&self) -> Arc<NodeCapacity> {
+    pub(crate) fn capacity(&self) -> Arc<NodeCapacity> {
         Arc::clone(&self.groups.capacity)
     }
 
     #[must_use]
-    pub fn metrics(&self) -> Metrics {
+    pub(crate) fn metrics(&self) -> Metrics {
         self.groups.parts.metrics.clone()
     }
 
     /// Whether every key can be read and written through this node: a quorum of its replicas is connected. Also true
     /// while there is no ring.
     #[must_use]
-    pub fn reaches_quorums(&self) -> bool {
+    pub(crate) fn reaches_quorums(&self) -> bool {
         view::reaches_quorums(&self.groups.status)
     }
 
     /// Saves the tail of the change feed and the cached results of requests, so that neither watchers nor retries
     /// notice the restart. Call it last in a clean shutdown, when the node accepts no more writes.
-    pub async fn leave_feed(&self) {
+    pub(crate) async fn leave_feed(&self) {
         saved_feed::save(&self.groups.replica).await;
         self.groups.coordinator.save_results().await;
     }
 
     /// Resolves when this node has to stop because another process owns its id.
-    pub async fn displaced(&self) -> claim::Displaced {
+    pub(crate) async fn displaced(&self) -> claim::Displaced {
         claim::wait_until_displaced(&self.groups.replica).await
     }
 
@@ -93,7 +93,7 @@ impl Node {
     /// Has the ring treat this node's store as lost, after reading all of its partitions from other replicas. The
     /// voters ensure that two replicas of a partition never do so at once. On success the caller must distrust the
     /// store.
-    pub async fn give_up_store(&self) -> Result<(), recovery::GiveUpStoreError> {
+    pub(crate) async fn give_up_store(&self) -> Result<(), recovery::GiveUpStoreError> {
         recovery::give_up_store(&self.groups.ring).await
     }
 }

@@ -10,21 +10,21 @@ use protocol::quorum::Consistency;
 use protocol::record::{Record, Value};
 use protocol::stamp::Stamp;
 
-pub use crate::peer::{FailureKind, OperationFailure};
-pub use protocol::register::acceptor::OperationId;
-pub use protocol::register::cas::CasCondition;
-pub use protocol::register::update::{UpdateEffect, UpdateId, UpdateResult, UpdateStatus};
+pub(crate) use crate::peer::{FailureKind, OperationFailure};
+pub(crate) use protocol::register::acceptor::OperationId;
+pub(crate) use protocol::register::cas::CasCondition;
+pub(crate) use protocol::register::update::{UpdateEffect, UpdateId, UpdateResult, UpdateStatus};
 
 /// The consistency level and deadline of an operation.
 #[derive(Debug, Clone, Copy)]
-pub struct OperationOptions {
+pub(crate) struct OperationOptions {
     pub consistency: Consistency,
     pub deadline: Instant,
 }
 
 /// A value to store. Its TTL counts from the time of the write.
 #[derive(Debug, Clone)]
-pub struct PutValue {
+pub(crate) struct PutValue {
     pub bytes: bytes::Bytes,
     /// The `Content-Type` to serve the value with.
     pub content_type: Option<std::sync::Arc<str>>,
@@ -34,7 +34,7 @@ pub struct PutValue {
 
 /// A write that is applied only if a condition holds.
 #[derive(Debug, Clone)]
-pub struct ConditionalWrite {
+pub(crate) struct ConditionalWrite {
     pub condition: CasCondition,
     /// Derived from the client's idempotency key, so that a retry is recognized.
     pub id: Option<OperationId>,
@@ -48,7 +48,7 @@ pub struct ConditionalWrite {
 
 /// The result of a conditional write.
 #[derive(Debug, Clone)]
-pub enum ConditionalResult {
+pub(crate) enum ConditionalResult {
     Wrote(WriteReceipt),
     /// The condition did not hold, and nothing was changed.
     NotMet {
@@ -67,7 +67,7 @@ pub enum ConditionalResult {
 
 /// An operation of a batch that can share messages with the others.
 #[derive(Debug, Clone)]
-pub enum BatchItem {
+pub(crate) enum BatchItem {
     /// Reads a key.
     Get(Key),
     /// Writes a key without a condition, or deletes it if there is no value.
@@ -76,7 +76,7 @@ pub enum BatchItem {
 
 /// The result of a [`BatchItem`].
 #[derive(Debug, Clone)]
-pub enum BatchOutcome {
+pub(crate) enum BatchOutcome {
     Got(ReadResult),
     Wrote(WriteReceipt),
     Failed(FailedOperation),
@@ -84,7 +84,7 @@ pub enum BatchOutcome {
 
 /// An atomic update of one key.
 #[derive(Debug, Clone)]
-pub struct UpdateWrite {
+pub(crate) struct UpdateWrite {
     /// The idempotency key.
     pub name: Option<UpdateId>,
     /// The client's issue time in seconds since 1970, which is the same in every attempt.
@@ -97,7 +97,7 @@ pub struct UpdateWrite {
 
 /// The result of an update, with its receipt.
 #[derive(Debug, Clone)]
-pub struct UpdateReceipt {
+pub(crate) struct UpdateReceipt {
     pub verdict: UpdateResult,
     /// The replicas that hold the result. It is a durability receipt only if the update was applied.
     pub wrote: WriteReceipt,
@@ -105,7 +105,7 @@ pub struct UpdateReceipt {
 
 /// A successful read.
 #[derive(Debug, Clone)]
-pub struct ReadResult {
+pub(crate) struct ReadResult {
     /// Stamp and value; none if the key is absent, deleted or expired.
     pub value: Option<(Stamp, Value)>,
     /// Epoch the read ran under.
@@ -114,7 +114,7 @@ pub struct ReadResult {
 
 /// A successful write: the durability receipt.
 #[derive(Debug, Clone)]
-pub struct WriteReceipt {
+pub(crate) struct WriteReceipt {
     /// The stamp of the write.
     pub stamp: Stamp,
     /// Whether the key held a live value before.
@@ -131,7 +131,7 @@ pub struct WriteReceipt {
 
 /// A failed operation with the context an error body shows.
 #[derive(Debug, Clone)]
-pub struct FailedOperation {
+pub(crate) struct FailedOperation {
     pub failure: OperationFailure,
     /// The epoch under which the operation ran; 0 without a ring.
     pub epoch: EpochNumber,
@@ -143,7 +143,7 @@ pub struct FailedOperation {
 
 /// A range of keys to list.
 #[derive(Debug, Clone)]
-pub struct ListQuery {
+pub(crate) struct ListQuery {
     /// The inclusive start of the key range; empty for no lower bound.
     pub start: bytes::Bytes,
     /// The exclusive end of the key range; empty for no upper bound.
@@ -159,7 +159,7 @@ pub struct ListQuery {
 
 /// One page of a listing: live keys in order, each as new as a quorum of its replicas knew; no snapshot.
 #[derive(Debug, Clone)]
-pub struct ListResult {
+pub(crate) struct ListResult {
     /// Live records in key order.
     pub items: Vec<(Key, Record)>,
     /// The key to start the next page from; none at the end.
@@ -170,7 +170,7 @@ pub struct ListResult {
 
 /// A member's liveness as seen from this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum MemberState {
+pub(crate) enum MemberState {
     Alive,
     /// The member missed probes, and can still refute the suspicion.
     Suspect,
@@ -185,7 +185,7 @@ pub enum MemberState {
 impl MemberState {
     /// Returns the name used in JSON and metrics.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Alive => "alive",
             Self::Suspect => "suspect",
@@ -198,7 +198,7 @@ impl MemberState {
 
 /// One replica's entry in the result of `explain`.
 #[derive(Debug, Clone)]
-pub struct ReplicaExplanation {
+pub(crate) struct ReplicaExplanation {
     pub name: NodeName,
     pub zone: ZoneName,
     /// The replica's stamp for the key; `None` if it did not reply.
@@ -212,7 +212,7 @@ pub struct ReplicaExplanation {
 
 /// The placement of a key, and its version on each replica.
 #[derive(Debug, Clone)]
-pub struct KeyExplanation {
+pub(crate) struct KeyExplanation {
     pub partition: PartitionId,
     pub epoch: EpochNumber,
     pub replicas: Vec<ReplicaExplanation>,

@@ -14,7 +14,7 @@ use crate::runtime::tasks::Tasks;
 use crate::storage::Storage;
 
 /// The identity and resources from which a node is built.
-pub struct NodeParts {
+pub(crate) struct NodeParts {
     /// The id stored in the data directory.
     pub id: NodeId,
     pub name: NodeName,

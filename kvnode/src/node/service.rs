@@ -20,14 +20,15 @@ use super::operation::{
 use super::watch::{NoticeStream, WatchError, WatchQuery};
 use crate::admission::TokenAccount;
 
-pub use super::admin::{
-    BootstrapError, BootstrapOutcome, BootstrapParams, ClockView, ClusterView, EpochView, LeaseError, LocalView,
-    NodeView, ProbeCheck, RecoveryOutcome, RelayError, RepairView, RingChange, RingChangeError, RingChangeOutcome,
-    RingChangeView,
+#[cfg(test)]
+pub(crate) use super::admin::LocalView;
+pub(crate) use super::admin::{
+    BootstrapError, BootstrapOutcome, BootstrapParams, ClusterView, EpochView, LeaseError, NodeView, ProbeCheck,
+    RecoveryOutcome, RelayError, RepairView, RingChange, RingChangeError, RingChangeOutcome, RingChangeView,
 };
 
 /// The node, as the API uses it.
-pub trait NodeService: Clone + Send + Sync + 'static {
+pub(crate) trait NodeService: Clone + Send + Sync + 'static {
     /// Reads a key.
     fn get(
         &self,

@@ -13,7 +13,7 @@ use super::groups::Groups;
 use super::membership::gossip::{Gossip, GossipSetup};
 use super::parts::NodeParts;
 use crate::admission::NodeCapacity;
-use crate::gossip::keyring::{GossipKey, Keyring};
+use crate::gossip::keyring::Keyring;
 use crate::metrics::Metrics;
 use crate::peer::PeerIdentity;
 use crate::peer::client::{PeerPool, PoolLimits};
@@ -70,7 +70,7 @@ pub(super) async fn build_node_parts(number: u32, zone: &str, ca: &TestCa) -> No
         local: member,
         remembered: None,
         seeds: Vec::new(),
-        keyring: Keyring::new(GossipKey::from_bytes([7; 32])),
+        keyring: Keyring::of_repeated(&[7]),
         socket,
         exchange: Box::new(|_, _| Box::pin(async { None })),
         remember: Box::new(|_| {}),

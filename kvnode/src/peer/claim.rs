@@ -28,11 +28,11 @@ use crate::runtime::clock;
 const LIVENESS_PROOF_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the number of the store's last durable batch.
-pub type BatchNumber = Box<dyn Fn() -> u64 + Send + Sync>;
+pub(crate) type BatchNumber = Box<dyn Fn() -> u64 + Send + Sync>;
 
 /// A conflict over the node id, which forces this process to stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeIdConflict {
+pub(crate) struct NodeIdConflict {
     /// True if this store lacks writes that the other process acknowledged; false if that process is still running.
     pub behind: bool,
     pub other: ProcessIdentity,
@@ -40,7 +40,7 @@ pub struct NodeIdConflict {
 }
 
 /// The claim of one process to its node's id.
-pub struct NodeIdClaim {
+pub(crate) struct NodeIdClaim {
     lineage: StoreLineage,
     batch: BatchNumber,
     began: Instant,
@@ -60,7 +60,7 @@ impl fmt::Debug for NodeIdClaim {
 impl NodeIdClaim {
     /// Creates an unverified claim.
     #[must_use]
-    pub fn new(lineage: StoreLineage, batch: BatchNumber, registry: ProcessRegistry) -> Self {
+    pub(crate) fn new(lineage: StoreLineage, batch: BatchNumber, registry: ProcessRegistry) -> Self {
         Self {
             lineage,
             batch,
@@ -74,29 +74,29 @@ impl NodeIdClaim {
 
     /// Describes this process, with its current batch number.
     #[must_use]
-    pub fn process(&self) -> ProcessIdentity {
+    pub(crate) fn process(&self) -> ProcessIdentity {
         ProcessIdentity { batch: (self.batch)(), ..self.lineage.own }
     }
 
     /// Marks the claim as verified, so that this process starts serving as a replica.
-    pub fn serve(&self) {
+    pub(crate) fn serve(&self) {
         self.serving.store(true, Ordering::Release);
     }
 
     /// Whether this process may serve under its node id.
     #[must_use]
-    pub fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         self.serving.load(Ordering::Acquire)
     }
 
     /// Returns the peers to query again before serving. Empty once all reports are conclusive, or after a timeout.
     #[must_use]
-    pub fn doubts(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn doubts(&self) -> BTreeSet<NodeId> {
         if self.began.elapsed() < LIVENESS_PROOF_TIMEOUT { self.doubts.lock().clone() } else { BTreeSet::new() }
     }
 
     /// Resolves when a conflict over the node id forces this process to stop.
-    pub async fn contested(&self) -> NodeIdConflict {
+    pub(crate) async fn contested(&self) -> NodeIdConflict {
         let mut conflict = self.conflict.subscribe();
         let found = conflict.wait_for(Option::is_some).await.ok().and_then(|conflict| conflict.clone());
         match found {
@@ -108,7 +108,7 @@ impl NodeIdClaim {
 
     /// Returns the last serving process of each node id, if any has changed since the last call.
     #[must_use]
-    pub fn take_changes(&self) -> Option<Vec<(NodeId, ProcessIdentity)>> {
+    pub(crate) fn take_changes(&self) -> Option<Vec<(NodeId, ProcessIdentity)>> {
         self.registry.lock().take_changes()
     }
 

@@ -14,7 +14,7 @@ use super::wire::{self, Malformed, TooLarge};
 use super::{PeerReply, PeerRequest, TrafficClass};
 
 /// Longest frame after its length field: a value of 1 MiB fits with room, and so do 128 records of 24 KiB each.
-pub const MAX_FRAME_BYTES: usize = 4 * 1024 * 1024;
+pub(crate) const MAX_FRAME_BYTES: usize = 4 * 1024 * 1024;
 
 /// Bytes of the length field.
 const LENGTH_BYTES: usize = 4;
@@ -30,7 +30,7 @@ const PONG: u8 = 4;
 
 /// One frame, its body still undecoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Frame {
+pub(crate) enum Frame {
     /// Asks for a reply with the same id.
     Request {
         /// The request id, chosen by the caller.
@@ -59,7 +59,7 @@ pub enum Frame {
 }
 
 /// Takes the next whole frame off the buffer; none if more bytes are needed. Bodies share the buffer's memory.
-pub fn take_frame(buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> {
+pub(crate) fn take_frame(buffer: &mut BytesMut) -> Result<Option<Frame>, Malformed> {
     let Some(length) = buffer.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
     let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
     if !(HEADER_BYTES..=MAX_FRAME_BYTES).contains(&length) {
@@ -116,7 +116,7 @@ fn class_number(class: TrafficClass) -> u8 {
 
 /// Appends a request with the timeout `remaining` (rounded up to milliseconds, at most 49 days). On error `out` is
 /// unchanged.
-pub fn put_request(
+pub(crate) fn put_request(
     out: &mut BytesMut,
     id: u64,
     remaining: Duration,
@@ -132,15 +132,15 @@ pub fn put_request(
 }
 
 /// Appends a reply. On error `out` is unchanged.
-pub fn put_reply(out: &mut BytesMut, id: u64, reply: &PeerReply) -> Result<(), TooLarge> {
+pub(crate) fn put_reply(out: &mut BytesMut, id: u64, reply: &PeerReply) -> Result<(), TooLarge> {
     put_frame(out, REPLY, id, |out| wire::encode_reply(out, reply))
 }
 
-pub fn put_ping(out: &mut BytesMut, id: u64) {
+pub(crate) fn put_ping(out: &mut BytesMut, id: u64) {
     put_frame(out, PING, id, |_| Ok(())).expect("invariant: an empty frame fits");
 }
 
-pub fn put_pong(out: &mut BytesMut, id: u64) {
+pub(crate) fn put_pong(out: &mut BytesMut, id: u64) {
     put_frame(out, PONG, id, |_| Ok(())).expect("invariant: an empty frame fits");
 }
 

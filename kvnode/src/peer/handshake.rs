@@ -93,7 +93,7 @@ impl LocalIdentity {
 
     /// Adds a claim: handshakes then identify this process, and it serves only once the claim is verified.
     #[must_use]
-    pub fn claiming(self, claim: NodeIdClaim) -> Self {
+    pub(crate) fn claiming(self, claim: NodeIdClaim) -> Self {
         Self { claim: Some(claim), ..self }
     }
 
@@ -108,7 +108,7 @@ impl LocalIdentity {
 
     /// Returns the claim to the node id; `None` if handshakes omit the process.
     #[must_use]
-    pub fn claim(&self) -> Option<&NodeIdClaim> {
+    pub(crate) fn claim(&self) -> Option<&NodeIdClaim> {
         self.claim.as_ref()
     }
 
@@ -118,24 +118,25 @@ impl LocalIdentity {
     }
 
     #[must_use]
-    pub fn identity(&self) -> &PeerIdentity {
+    pub(crate) fn identity(&self) -> &PeerIdentity {
         &self.identity
     }
 
     /// Returns the cluster id, if there is a ring.
     #[must_use]
-    pub fn cluster(&self) -> Option<ClusterId> {
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
         *self.cluster.lock()
     }
 
     /// Restricts new connections to nodes of this cluster or of none. Existing connections stay open.
-    pub fn set_cluster(&self, cluster: ClusterId) {
+    pub(crate) fn set_cluster(&self, cluster: ClusterId) {
         *self.cluster.lock() = Some(cluster);
     }
 
     /// Returns the wire version negotiated with a peer; `None` before the first outgoing handshake.
     #[must_use]
-    pub fn wire_version(&self, peer: NodeId) -> Option<u16> {
+    #[cfg(test)]
+    pub(crate) fn wire_version(&self, peer: NodeId) -> Option<u16> {
         self.wire_versions.lock().get(&peer).copied()
     }
 
@@ -195,7 +196,7 @@ impl LocalIdentity {
 
 /// A failed handshake. The connection is unusable afterwards.
 #[derive(Debug, thiserror::Error)]
-pub enum HandshakeError {
+pub(crate) enum HandshakeError {
     /// The connection failed. In TLS 1.3 this is also how a rejected client certificate appears.
     #[error("the connection failed during the handshake: {source}")]
     Io {

@@ -18,7 +18,7 @@ const BUCKETS: usize = 32 << SUB_BITS;
 
 /// A peer's recent latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PeerLatency {
+pub(crate) struct PeerLatency {
     /// The exponentially weighted mean. A new sample has weight 1/8.
     pub mean: Duration,
     /// Estimate of the 95th percentile, up to 12 % too high.

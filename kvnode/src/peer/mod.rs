@@ -6,20 +6,20 @@
 //! rings or members; payloads of other modules (epochs, gossip state, bootstrap) pass through as opaque bytes.
 //! `reached` remembers the addresses at which peers have connected.
 
-pub mod claim;
+pub(crate) mod claim;
 pub mod client;
 mod clocks;
-pub mod codec;
+pub(crate) mod codec;
 mod connection;
 pub mod handshake;
-pub mod latency;
+pub(crate) mod latency;
 pub(crate) mod reached;
 pub mod server;
 mod socket;
 pub mod tls;
 pub(crate) mod traffic;
 pub(crate) mod trust;
-pub mod wire;
+pub(crate) mod wire;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -117,10 +117,10 @@ pub enum PeerRequest {
 }
 
 /// Maximum number of records in a [`PeerRequest::WriteMany`]: about 128 KiB with 1 KiB values, well under a frame.
-pub const MAX_WRITE_MANY: usize = 128;
+pub(crate) const MAX_WRITE_MANY: usize = 128;
 
 /// Maximum number of requests in a [`PeerRequest::Many`]: a whole batch.
-pub const MAX_SHARED_REQUESTS: usize = 128;
+pub(crate) const MAX_SHARED_REQUESTS: usize = 128;
 
 /// A forwarded client operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -155,34 +155,34 @@ pub struct ScanRequest {
 
 impl ScanRequest {
     /// A bit of `limit`: list a corrupt record as a tombstone with the zero stamp instead of refusing the page.
-    pub const MARK_CORRUPT: u32 = 1 << 31;
+    pub(crate) const MARK_CORRUPT: u32 = 1 << 31;
     /// A bit of `limit`: the replica may leave out tombstones and expired values.
-    pub const LIVE_ONLY: u32 = 1 << 30;
+    pub(crate) const LIVE_ONLY: u32 = 1 << 30;
     /// The unit of the byte limit in bits 16 to 27 of `limit`. A byte limit of 0 leaves the choice to the replica.
     const BYTES_UNIT: usize = 1024;
 
     /// Packs an item limit and an approximate byte limit into a `limit`.
     #[must_use]
-    pub fn limit_of(items: usize, bytes: usize) -> u32 {
+    pub(crate) fn limit_of(items: usize, bytes: usize) -> u32 {
         let units = u32::try_from(bytes / Self::BYTES_UNIT).unwrap_or(u32::MAX).clamp(1, 0xfff);
         units << 16 | u32::from(u16::try_from(items).unwrap_or(u16::MAX))
     }
 
     /// Whether a bit of `limit` is set. A limit with every bit set has always meant "as many as possible".
     #[must_use]
-    pub fn has(&self, bit: u32) -> bool {
+    pub(crate) fn has(&self, bit: u32) -> bool {
         self.limit & bit != 0 && self.limit != u32::MAX
     }
 
     /// Returns the item limit.
     #[must_use]
-    pub fn max_items(&self) -> usize {
+    pub(crate) fn max_items(&self) -> usize {
         (self.limit & 0xffff) as usize
     }
 
     /// Returns the byte limit, or `usize::MAX` if there is none.
     #[must_use]
-    pub fn max_bytes(&self) -> usize {
+    pub(crate) fn max_bytes(&self) -> usize {
         match self.limit >> 16 & 0xfff {
             0 => usize::MAX,
             units => units as usize * Self::BYTES_UNIT,
@@ -314,7 +314,7 @@ pub enum CallError {
 }
 
 /// Takes the reply of one call, on whichever thread it arrives; must not block.
-pub type ReplySink = Box<dyn FnOnce(Result<PeerReply, CallError>) + Send>;
+pub(crate) type ReplySink = Box<dyn FnOnce(Result<PeerReply, CallError>) + Send>;
 
 /// Sends the reply to one request. If it is dropped unused, the caller waits until its deadline.
 pub type Responder = Box<dyn FnOnce(PeerReply) + Send>;

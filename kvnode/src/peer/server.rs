@@ -33,14 +33,14 @@ use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 
 /// Maximum number of authenticated connections: two each from a few hundred nodes, plus temporary seed connections.
-pub const MAX_CONNECTIONS: usize = 1024;
+pub(crate) const MAX_CONNECTIONS: usize = 1024;
 /// Maximum number of unauthenticated connections: enough for all nodes to reconnect at once, and few enough to be
 /// cheap.
-pub const MAX_UNAUTHENTICATED: usize = 256;
+pub(crate) const MAX_UNAUTHENTICATED: usize = 256;
 /// The combined timeout for TLS and the peer handshake.
-pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of pending requests at which a connection stops reading: far more than a round trip can use.
-pub const MAX_IN_FLIGHT: usize = 4096;
+pub(crate) const MAX_IN_FLIGHT: usize = 4096;
 /// Queued reply bytes at which a connection stops reading.
 const PAUSE_BYTES: usize = 8 * 1024 * 1024;
 /// Queued reply bytes at which further replies with data are replaced by refusals.
@@ -60,7 +60,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The counters of the peer server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct ServerStatistics {
+#[cfg(test)]
+pub(crate) struct ServerStatistics {
     /// Authenticated connections that are open now.
     pub connections: usize,
     /// Connections that passed TLS and the handshake.
@@ -183,7 +184,7 @@ impl<S: PeerService> PeerServer<S> {
     }
 
     /// Waits until peers have stopped sending requests and all replies are sent. Returns false at `deadline`.
-    pub async fn quiet(&self, deadline: Instant) -> bool {
+    pub(crate) async fn quiet(&self, deadline: Instant) -> bool {
         // The number of requests at the previous check, unless replies were pending then.
         let mut requests_when_idle = None;
         loop {
@@ -208,7 +209,8 @@ impl<S: PeerService> PeerServer<S> {
 
     /// Returns the counters since the server started.
     #[must_use]
-    pub fn statistics(&self) -> ServerStatistics {
+    #[cfg(test)]
+    pub(crate) fn statistics(&self) -> ServerStatistics {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let counters = &self.shared.counters;
         ServerStatistics {

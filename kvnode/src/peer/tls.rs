@@ -92,7 +92,7 @@ impl PeerTls {
     }
 
     /// Replaces the certificates. On error nothing changes.
-    pub fn reload(&self, pem: &PeerPemFiles) -> Result<(), Error> {
+    pub(crate) fn reload(&self, pem: &PeerPemFiles) -> Result<(), Error> {
         self.configs.store(Arc::new(Configs::new(&self.name, pem)?));
         self.renew_connections();
         Ok(())
@@ -124,19 +124,19 @@ impl PeerTls {
 
     /// Returns the client configuration that verifies the peer's name.
     #[must_use]
-    pub fn dial_named(&self) -> Arc<ClientConfig> {
+    pub(crate) fn dial_named(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.configs.load().named)
     }
 
     /// Returns the client configuration that accepts any name under the CA. Call [`is_valid_for_name`] after the hello.
     #[must_use]
-    pub fn dial_unnamed(&self) -> Arc<ClientConfig> {
+    pub(crate) fn dial_unnamed(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.configs.load().unnamed)
     }
 
     /// Returns the server configuration, which requires a client certificate from the CA.
     #[must_use]
-    pub fn accept(&self) -> Arc<ServerConfig> {
+    pub(crate) fn accept(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.configs.load().server)
     }
 }
@@ -228,14 +228,14 @@ fn parse_root_store(pem: &[u8]) -> Result<RootCertStore, Error> {
 
 /// Returns the DNS name to verify when dialing a node.
 #[must_use]
-pub fn server_name(name: &NodeName) -> ServerName<'static> {
+pub(crate) fn server_name(name: &NodeName) -> ServerName<'static> {
     let name = DnsName::try_from(node_dns_name(name)).expect("invariant: a node name is a DNS label");
     ServerName::DnsName(name)
 }
 
 /// Whether a certificate is valid for `name`. Its chain must already be verified.
 #[must_use]
-pub fn is_valid_for_name(certificate: &CertificateDer<'_>, name: &NodeName) -> bool {
+pub(crate) fn is_valid_for_name(certificate: &CertificateDer<'_>, name: &NodeName) -> bool {
     webpki::EndEntityCert::try_from(certificate)
         .is_ok_and(|certificate| certificate.verify_is_valid_for_subject_name(&server_name(name)).is_ok())
 }

@@ -99,14 +99,13 @@ impl PeerTrust {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gossip::keyring::GossipKey;
     use crate::runtime::clock;
 
     #[test]
     fn full_table_keeps_reporting_a_peer_that_retries() {
-        let trust = PeerTrust::new(Keyring::new(GossipKey::from_bytes([1; 32])));
+        let trust = PeerTrust::new(Keyring::of_repeated(&[1]));
         let nonce = [0; NONCE_BYTES];
-        let proofs = Keyring::new(GossipKey::from_bytes([2; 32])).prove(nonce);
+        let proofs = Keyring::of_repeated(&[2]).prove(nonce);
         let peer = |number: usize| NodeId::from_bits(number as u128);
         let refuse =
             |number, now| assert_eq!(trust.admit(peer(number), &proofs, nonce, now), Err(HelloRefusal::Keyring));

@@ -11,7 +11,7 @@ const RESERVED: u64 = 2048 + 256;
 
 /// The effective descriptor limits of this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DescriptorLimits {
+pub(crate) struct DescriptorLimits {
     /// Maximum number of open file descriptors.
     pub limit: u64,
     /// Maximum number of client connections.
@@ -21,7 +21,7 @@ pub struct DescriptorLimits {
 /// Raises the soft limit to fit `clients` connections, as far as the hard limit allows, and returns the resulting
 /// limits.
 #[must_use]
-pub fn raise_limit(clients: usize) -> DescriptorLimits {
+pub(crate) fn raise_limit(clients: usize) -> DescriptorLimits {
     let needed = RESERVED.saturating_add(clients as u64);
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else {
         // A limit that cannot be read is assumed to be high enough.

@@ -28,7 +28,7 @@ pub fn dropped_lines() -> u64 {
 
 /// A buffered, asynchronous log writer. Clones are cheap and share the buffer.
 #[derive(Clone)]
-pub struct AsyncLog {
+pub(crate) struct AsyncLog {
     shared: Arc<LogShared>,
 }
 
@@ -62,7 +62,10 @@ impl AsyncLog {
     ///
     /// # Errors
     /// If the thread cannot be spawned.
-    pub fn start(target: impl Write + Send + 'static, on_dropped: impl Fn(u64) + Send + 'static) -> io::Result<Self> {
+    pub(crate) fn start(
+        target: impl Write + Send + 'static,
+        on_dropped: impl Fn(u64) + Send + 'static,
+    ) -> io::Result<Self> {
         let shared =
             Arc::new(LogShared { state: Mutex::default(), lines_added: Condvar::new(), written: Condvar::new() });
         let log = Self { shared: Arc::clone(&shared) };
@@ -71,7 +74,7 @@ impl AsyncLog {
     }
 
     /// Takes one or more whole lines; drops them if there is no room. Never waits for the target.
-    pub fn add(&self, lines: &[u8]) {
+    pub(crate) fn add(&self, lines: &[u8]) {
         let mut state = self.shared.state.lock();
         if state.waiting.len() + lines.len() > MAX_BUFFERED_BYTES {
             state.drop_lines(count_lines(lines));
@@ -83,7 +86,7 @@ impl AsyncLog {
     }
 
     /// Waits until all lines are written or the timeout passes. Call it before the process exits.
-    pub fn flush(&self, timeout: Duration) {
+    pub(crate) fn flush(&self, timeout: Duration) {
         let deadline = clock::monotonic_now() + timeout;
         let mut state = self.shared.state.lock();
         while state.writing || !state.waiting.is_empty() {

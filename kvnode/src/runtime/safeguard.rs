@@ -164,7 +164,7 @@ impl Safeguard {
     /// Whether the safeguard is enabled. Always true outside the simulator.
     #[inline(always)]
     #[must_use]
-    pub fn is_on(self) -> bool {
+    pub(crate) fn is_on(self) -> bool {
         super::disabled_safeguard() != Some(self)
     }
 }

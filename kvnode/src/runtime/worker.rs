@@ -24,7 +24,7 @@ pub fn spawn(name: &str, mut worker: impl Worker) -> io::Result<Thread> {
 
 impl Thread {
     /// Waits for the loop to end. Returns at once on the worker's own thread, which cannot wait for itself.
-    pub fn join(self) {
+    pub(crate) fn join(self) {
         if self.0.thread().id() != std::thread::current().id() {
             // A worker reports its own panic.
             let _ended = self.0.join();

@@ -21,7 +21,6 @@ use protocol::id::PartitionId;
 use protocol::key::Key;
 use protocol::record::{Content, Record, Version, version_of};
 pub(crate) use requests::KeyChange;
-pub use sweeps::ExpiryScan;
 pub(crate) use sweeps::{Sweep, SweptPage};
 
 use joined::JoinedCompletion;
@@ -182,7 +181,7 @@ impl Storage {
     }
 
     /// Reads a key's durable version without the value. `done` usually runs before this returns.
-    pub fn read_version(
+    pub(crate) fn read_version(
         &self,
         partition: PartitionId,
         key: &Key,
@@ -198,12 +197,12 @@ impl Storage {
     }
 
     /// Returns a key's highest stored or in-flight version, durable or not. Used by the first round of a write.
-    pub fn latest_version(&self, partition: PartitionId, key: &Key) -> Result<Version, ReadError> {
+    pub(crate) fn latest_version(&self, partition: PartitionId, key: &Key) -> Result<Version, ReadError> {
         latest_version(self.shared(), &keyspace::record_row(partition, key))
     }
 
     /// Like [`Storage::latest_version`], but does not block on the disk. `done` usually runs before this returns.
-    pub fn read_latest_version(
+    pub(crate) fn read_latest_version(
         &self,
         partition: PartitionId,
         key: &Key,
@@ -220,7 +219,12 @@ impl Storage {
 
     /// Creates or replaces a document, and succeeds once it is durable. The length of `name` is 1 to
     /// [`MAX_DOCUMENT_NAME_BYTES`], `bytes` at most [`MAX_DOCUMENT_BYTES`].
-    pub fn put_document(&self, name: &str, bytes: Bytes, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
+    pub(crate) fn put_document(
+        &self,
+        name: &str,
+        bytes: Bytes,
+        done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
+    ) {
         for (length, max) in [(bytes.len(), MAX_DOCUMENT_BYTES), (name.len(), MAX_DOCUMENT_NAME_BYTES)] {
             if length > max {
                 return done(Err(WriteError::TooLarge { bytes: length, max }));
@@ -238,7 +242,7 @@ impl Storage {
     }
 
     /// Removes a document if there is one; success once that is durable.
-    pub fn remove_document(&self, name: &str, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
+    pub(crate) fn remove_document(&self, name: &str, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
         let mutation = Mutation::Document { name: name.to_owned(), bytes: None };
         self.submit(mutation, Some(Box::new(done)));
     }
@@ -258,7 +262,7 @@ impl Storage {
     /// How long the batch under way has taken so far; none while the committer is idle. A healthy one takes
     /// milliseconds.
     #[must_use]
-    pub fn committer_stuck_for(&self) -> Option<Duration> {
+    pub(crate) fn committer_stuck_for(&self) -> Option<Duration> {
         self.shared().busy_for()
     }
 
@@ -269,7 +273,7 @@ impl Storage {
 
     /// Whether client values are refused because the disk is below its free-space floor.
     #[must_use]
-    pub fn disk_full(&self) -> bool {
+    pub(crate) fn disk_full(&self) -> bool {
         self.shared().guard.is_full()
     }
 
@@ -317,21 +321,21 @@ impl Storage {
 
     /// The name of the engine that holds the store, which may differ from the configured one.
     #[must_use]
-    pub fn engine_name(&self) -> &'static str {
+    pub(crate) fn engine_name(&self) -> &'static str {
         self.shared().config.engine.name()
     }
 
     /// Returns the number of the last durable batch. It only grows, so a peer that remembers a higher number can detect
     /// that this store is a stale copy.
     #[must_use]
-    pub fn batch_number(&self) -> u64 {
+    pub(crate) fn batch_number(&self) -> u64 {
         self.shared().acknowledged.number()
     }
 
     /// Marks the store as untrustworthy, for example because peers remember a higher [`Storage::batch_number`]. It
     /// fails immediately, and the next [`Storage::open_or_quarantine`] quarantines it. Blocks for a sync. An error
     /// means that the mark is not durable; the store has still failed.
-    pub fn distrust(&self, reason: &str) -> std::io::Result<()> {
+    pub(crate) fn distrust(&self, reason: &str) -> std::io::Result<()> {
         let config = &self.shared().config;
         let noted = match config.engine {
             Engine::Sled | Engine::Fjall => {
@@ -346,19 +350,19 @@ impl Storage {
     /// Returns the quarantined store that this one replaced, if any. In that case the node has a new id, lacks writes
     /// that it once acknowledged, and must not vote until it is rebuilt.
     #[must_use]
-    pub fn quarantined(&self) -> Option<&QuarantinedStore> {
+    pub(crate) fn quarantined(&self) -> Option<&QuarantinedStore> {
         self.inner.quarantined.as_ref()
     }
 
     /// Starts an incremental scrub of the whole store.
     #[must_use]
-    pub fn scrub(&self) -> Scrub {
+    pub(crate) fn scrub(&self) -> Scrub {
         Scrub::new(Arc::clone(self.shared()))
     }
 
     /// Returns the reason if the store has permanently failed.
     #[must_use]
-    pub fn failure(&self) -> Option<Arc<str>> {
+    pub(crate) fn failure(&self) -> Option<Arc<str>> {
         self.shared().failure.get().cloned()
     }
 

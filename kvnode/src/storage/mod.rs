@@ -14,7 +14,7 @@
 
 mod commit;
 mod disk;
-pub mod engine;
+pub(crate) mod engine;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -31,32 +31,34 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use commit::batch::VoteCutoff;
-pub use commit::hint::{HintCount, HintPage};
-pub use disk::directory::DirectoryError;
-pub use disk::disk_guard::{DiskFloor, DiskSpace};
+#[cfg(test)]
+pub(crate) use commit::batch::VoteCutoff;
+pub(crate) use commit::hint::HintCount;
+pub(crate) use disk::directory::DirectoryError;
+pub use disk::disk_guard::DiskFloor;
+pub use disk::disk_guard::DiskSpace;
 pub use disk::reclaim::ReclaimProgress;
 use engine::memory::MemoryStore;
 pub(crate) use format::proposal::accepted_proposal;
-pub use handle::{ExpiryScan, Storage};
+pub use handle::Storage;
 pub(crate) use handle::{KeyChange, Sweep, SweptPage};
-pub use integrity::quarantine::QuarantinedStore;
-pub use integrity::scrub::{Scrub, ScrubReport};
+pub(crate) use integrity::quarantine::QuarantinedStore;
+pub(crate) use integrity::scrub::ScrubReport;
 pub(crate) use read::index::IndexBuild;
 pub use read::scan::{PageOptions, ScanPage};
 pub use statistics::Statistics;
 
 /// Longest value stored, in bytes: one batch must stay far below an engine segment (16 MiB) to be recoverable.
-pub const MAX_VALUE_BYTES: usize = 4 << 20;
+pub(crate) const MAX_VALUE_BYTES: usize = 4 << 20;
 
 /// Longest document stored, in bytes: all documents are kept in memory.
-pub const MAX_DOCUMENT_BYTES: usize = 1 << 20;
+pub(crate) const MAX_DOCUMENT_BYTES: usize = 1 << 20;
 
 /// Longest name of a document, in bytes.
-pub const MAX_DOCUMENT_NAME_BYTES: usize = 64;
+pub(crate) const MAX_DOCUMENT_NAME_BYTES: usize = 64;
 
 /// The document that a node rewrites first at each start. It reveals whether another release has written to the store.
-pub const WRITER_DOCUMENT: &str = "writer";
+pub(crate) const WRITER_DOCUMENT: &str = "writer";
 
 /// Which engine keeps the rows.
 #[derive(Clone)]
@@ -85,7 +87,7 @@ impl Engine {
 }
 
 /// Called once with the reason when the store has failed for good and the process must end.
-pub type FailureHook = Arc<dyn Fn(&str) + Send + Sync>;
+pub(crate) type FailureHook = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// How to open a store.
 #[derive(Clone)]
@@ -138,7 +140,8 @@ impl StorageConfig {
 
     /// Returns the default configuration with an in-memory engine.
     #[must_use]
-    pub fn in_memory(memory: MemoryStore) -> Self {
+    #[cfg(test)]
+    pub(crate) fn in_memory(memory: MemoryStore) -> Self {
         Self { engine: Engine::Memory(memory), ..Self::new(PathBuf::new()) }
     }
 }

@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use crate::provider::{CloudFailure, FailureClass};
 
 /// The size limit of a standard-tier SSM parameter.
-pub const MAX_SECRET_BYTES: u64 = 4096;
+pub(crate) const MAX_SECRET_BYTES: u64 = 4096;
 /// Maximum size of a PEM file. A certificate with a long chain has about 10 KiB.
 pub const MAX_PEM_BYTES: u64 = 64 * 1024;
 /// Maximum size of an artifact. The binary has about 20 MiB, and S3 accepts 5 GiB in one request.
-pub const MAX_ARTIFACT_BYTES: u64 = 512 * 1024 * 1024;
+pub(crate) const MAX_ARTIFACT_BYTES: u64 = 512 * 1024 * 1024;
 
 /// A secret string. It cannot be formatted, compared or cloned.
 pub struct Secret(String);

@@ -27,36 +27,32 @@ mod ssm;
 mod surroundings;
 mod topic;
 
-pub use alert_status::{AlarmState, TopicProblem, check_topic, has_added_subscriptions, read_alarm_states};
-pub use client::clients::{AwsClients, AwsOptions, CallerIdentity, ConnectError, configured_region};
-pub use client::connector::{CallLog, LoggedCall, is_loopback};
+pub use alert_status::{TopicProblem, check_topic, has_added_subscriptions, read_alarm_states};
+pub use client::clients::{AwsClients, AwsOptions, CallerIdentity, configured_region};
+pub use client::connector::is_loopback;
 pub use cloud::Aws;
 pub use ec2::address_probe::probe_addresses;
-pub use ec2::discovery::{DiscoveredCluster, discover_clusters};
+pub use ec2::discovery::discover_clusters;
 pub use ec2::existing_vpc::vpc_layout;
-pub use ec2::image::{ImageSummary, describe_image};
+pub use ec2::image::describe_image;
 pub use ec2::instance_health::{InstanceHealth, find_retired_instances, lacks_device, read_instance_health};
 pub use iam::role::upgrade_role;
-pub use material::{
-    CertificateMaterial, MAX_ARTIFACT_BYTES, MAX_PEM_BYTES, MAX_SECRET_BYTES, MaterialError, MaterialSource, Secret,
-    read_text,
-};
+pub use material::{CertificateMaterial, MAX_PEM_BYTES, MaterialError, MaterialSource, Secret, read_text};
 pub use preflight::{
-    ExistingReferences, PreflightProblem, PreflightReport, PreflightTopic, needs_preflight, preflight_existing,
-    run_preflight,
+    ExistingReferences, PreflightReport, PreflightTopic, needs_preflight, preflight_existing, run_preflight,
 };
 pub use preflight::{
     InternetUse, TypeOffer, free_addresses, preflight_boot_access, preflight_launches, preflight_public_access,
     preflight_resources, preflight_services, read_offers,
 };
-pub use s3::objects::{BucketClient, StoredObject};
+pub use s3::objects::BucketClient;
 pub use s3::record::{RecordStore, StoredRecord};
 pub use s3::state_bucket::{StateBucket, StateBucketError, StateBucketStatus};
 pub use s3::upload::Upload;
 pub use ssm::script::{MAX_OUTPUT, ScriptError, SsmScript};
 pub use ssm::session::{SessionOptions, SsmSession, is_not_connected};
 pub use ssm::shared_state::SharedStateStore;
-pub use surroundings::{read_group_inventory, read_surroundings, take_snapshot};
+pub use surroundings::{read_group_inventory, take_snapshot};
 
 dispatch::table! {
     kinds(material) {

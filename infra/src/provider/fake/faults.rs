@@ -9,16 +9,16 @@ use crate::resource::Kind;
 
 /// A seeded xorshift64* generator. It is not cryptographically secure.
 #[derive(Debug, Clone)]
-pub struct FaultRng(u64);
+pub(crate) struct FaultRng(u64);
 
 impl FaultRng {
     #[must_use]
-    pub const fn new(seed: u64) -> Self {
+    pub(crate) const fn new(seed: u64) -> Self {
         // The generator must not start from zero.
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x2545_f491_4f6c_dd1d | 1)
     }
 
-    pub const fn next(&mut self) -> u64 {
+    pub(crate) const fn next(&mut self) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;
@@ -26,7 +26,7 @@ impl FaultRng {
     }
 
     /// A number below `bound`; 0 if `bound` is 0.
-    pub const fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) const fn below(&mut self, bound: u64) -> u64 {
         match bound {
             0 => 0,
             bound => (self.next() >> 11) % bound,
@@ -34,19 +34,19 @@ impl FaultRng {
     }
 
     /// Returns true with a probability of `times` in 1000.
-    pub const fn permille(&mut self, times: u32) -> bool {
+    pub(crate) const fn permille(&mut self, times: u32) -> bool {
         times > 0 && self.below(1000) < times as u64
     }
 
     /// Returns a random duration of at most `longest`.
-    pub fn up_to(&mut self, longest: Duration) -> Duration {
+    pub(crate) fn up_to(&mut self, longest: Duration) -> Duration {
         Duration::from_millis(self.below(u64::try_from(longest.as_millis()).unwrap_or(u64::MAX).saturating_add(1)))
     }
 }
 
 /// The faults that the fake cloud injects. Rates are per thousand calls.
 #[derive(Debug, Clone, Default)]
-pub struct CloudFaults {
+pub(crate) struct CloudFaults {
     /// The rate of throttled calls, per thousand.
     pub throttled: u32,
     /// The rate of calls that fail without any effect, per thousand.
@@ -76,19 +76,19 @@ pub struct CloudFaults {
 impl CloudFaults {
     /// Returns a configuration without faults or delays.
     #[must_use]
-    pub fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Self::default()
     }
 
     /// Returns a configuration with realistic delays but no failures.
     #[must_use]
-    pub fn reliable() -> Self {
+    pub(crate) fn reliable() -> Self {
         Self { slow: true, propagation: Duration::from_secs(12), ..Self::default() }
     }
 
     /// A mixture of all recoverable faults, with rates derived from `seed`.
     #[must_use]
-    pub fn mixture(seed: u64) -> Self {
+    pub(crate) fn mixture(seed: u64) -> Self {
         let mut rng = FaultRng::new(seed);
         let mut below = |bound: u64| u32::try_from(rng.below(bound)).unwrap_or(0);
         Self {

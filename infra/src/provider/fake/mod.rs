@@ -15,9 +15,9 @@ mod view;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-pub use faults::{CloudFaults, FaultRng};
-pub use resource::FakeResource;
-pub use state::FakeCloudState;
+pub(crate) use faults::{CloudFaults, FaultRng};
+pub(crate) use resource::FakeResource;
+pub(crate) use state::FakeCloudState;
 
 use super::{Cloud, CloudFailure, ResourceHolder, ResourceIds};
 use crate::apply::ApplyClock;
@@ -27,24 +27,24 @@ use crate::resource::{DesiredResource, Kind};
 
 /// Implements [`Cloud`] on a shared [`FakeCloudState`].
 #[derive(Debug, Clone)]
-pub struct FakeCloud {
+pub(crate) struct FakeCloud {
     world: Arc<Mutex<FakeCloudState>>,
 }
 
 impl FakeCloud {
     #[must_use]
-    pub fn new(world: FakeCloudState) -> Self {
+    pub(crate) fn new(world: FakeCloudState) -> Self {
         Self { world: Arc::new(Mutex::new(world)) }
     }
 
     /// Locks the state for inspection or out-of-band changes. Do not hold the guard across an await.
-    pub fn world(&self) -> MutexGuard<'_, FakeCloudState> {
+    pub(crate) fn world(&self) -> MutexGuard<'_, FakeCloudState> {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a clock whose `sleep` advances the simulated time and returns at once.
     #[must_use]
-    pub fn clock(&self) -> FakeClock {
+    pub(crate) fn clock(&self) -> FakeClock {
         FakeClock { world: Arc::clone(&self.world) }
     }
 }
@@ -87,7 +87,7 @@ impl Cloud for FakeCloud {
 
 /// The simulated clock of a [`FakeCloud`].
 #[derive(Debug, Clone)]
-pub struct FakeClock {
+pub(crate) struct FakeClock {
     world: Arc<Mutex<FakeCloudState>>,
 }
 

@@ -9,7 +9,7 @@ use crate::resource::{Kind, OnChange, Reference, Spec, Tags};
 
 /// A resource in the fake cloud. The references in its specification are ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FakeResource {
+pub(crate) struct FakeResource {
     pub id: String,
     pub name: String,
     pub tags: Tags,
@@ -31,7 +31,7 @@ pub struct FakeResource {
 impl FakeResource {
     /// Returns a resource that is already ready and visible.
     #[must_use]
-    pub fn settled(id: &str, name: &str, tags: Tags, spec: Spec) -> Self {
+    pub(crate) fn settled(id: &str, name: &str, tags: Tags, spec: Spec) -> Self {
         Self {
             id: id.to_owned(),
             name: name.to_owned(),

@@ -37,7 +37,7 @@ pub(super) struct LingeringHold {
 
 /// The in-memory state of the fake cloud.
 #[derive(Debug, Clone)]
-pub struct FakeCloudState {
+pub(crate) struct FakeCloudState {
     /// The injected faults, which a test may change at any time.
     pub faults: CloudFaults,
     pub(super) now: Duration,
@@ -58,7 +58,7 @@ pub struct FakeCloudState {
 impl FakeCloudState {
     /// Creates a fake cloud without resources.
     #[must_use]
-    pub fn new(seed: u64, faults: CloudFaults) -> Self {
+    pub(crate) fn new(seed: u64, faults: CloudFaults) -> Self {
         Self {
             faults,
             now: Duration::ZERO,
@@ -76,12 +76,12 @@ impl FakeCloudState {
 
     /// Returns the simulated time.
     #[must_use]
-    pub const fn now(&self) -> Duration {
+    pub(crate) const fn now(&self) -> Duration {
         self.now
     }
 
     /// Advances the simulated time to `now`, unless it is already later.
-    pub fn advance_to(&mut self, now: Duration) {
+    pub(crate) fn advance_to(&mut self, now: Duration) {
         self.now = self.now.max(now);
         let now = self.now;
         if self.expiry_times.first().is_none_or(|end| *end > now) {
@@ -100,32 +100,26 @@ impl FakeCloudState {
     }
 
     /// Returns all resources, including foreign ones.
-    pub fn resources(&self) -> impl Iterator<Item = &FakeResource> {
+    pub(crate) fn resources(&self) -> impl Iterator<Item = &FakeResource> {
         self.resources.values()
     }
 
     /// Inserts a resource directly, bypassing checks and faults.
-    pub fn put(&mut self, stored: FakeResource) {
+    pub(crate) fn put(&mut self, stored: FakeResource) {
         self.resources.insert(stored.id.clone(), stored);
     }
 
     /// Removes a resource and its children directly, bypassing checks and faults.
-    pub fn take(&mut self, id: &str) -> Option<FakeResource> {
+    pub(crate) fn take(&mut self, id: &str) -> Option<FakeResource> {
         let stored = self.resources.get(id).cloned();
         self.remove(id);
         self.recently_deleted.retain(|(deleted, _)| deleted.id != id);
         stored
     }
 
-    /// Returns the number of calls so far, by API action.
-    #[must_use]
-    pub const fn calls(&self) -> &BTreeMap<String, u64> {
-        &self.calls
-    }
-
     /// Returns the number of mutating calls so far.
     #[must_use]
-    pub const fn changes(&self) -> u64 {
+    pub(crate) const fn changes(&self) -> u64 {
         self.changes
     }
 
@@ -166,7 +160,7 @@ impl FakeCloudState {
     /// # Errors
     ///
     /// An injected fault or a failed precondition.
-    pub fn create(
+    pub(crate) fn create(
         &mut self,
         resource: &DesiredResource,
         ids: &ResourceIds,
@@ -277,7 +271,7 @@ impl FakeCloudState {
     /// # Errors
     ///
     /// An injected fault or an unresolved reference.
-    pub fn find(&mut self, resource: &DesiredResource, ids: &ResourceIds) -> Result<Vec<String>, CloudFailure> {
+    pub(crate) fn find(&mut self, resource: &DesiredResource, ids: &ResourceIds) -> Result<Vec<String>, CloudFailure> {
         let action = action_name("Describe", resource.key.kind);
         self.call(&action, FakeCallEffect::Read, |world| {
             let spec = world.resolved(&action, &resource.spec, ids)?;
@@ -310,7 +304,12 @@ impl FakeCloudState {
     /// # Errors
     ///
     /// An injected fault or a failed precondition.
-    pub fn configure(&mut self, id: &str, resource: &DesiredResource, ids: &ResourceIds) -> Result<(), CloudFailure> {
+    pub(crate) fn configure(
+        &mut self,
+        id: &str,
+        resource: &DesiredResource,
+        ids: &ResourceIds,
+    ) -> Result<(), CloudFailure> {
         let action = action_name("Modify", resource.key.kind);
         self.call(&action, FakeCallEffect::Idempotent, |world| {
             let spec = world.resolved(&action, &resource.spec, ids)?;
@@ -340,7 +339,7 @@ impl FakeCloudState {
     /// # Errors
     ///
     /// An injected fault.
-    pub fn condition(&mut self, kind: Kind, id: &str) -> Result<ResourceStatus, CloudFailure> {
+    pub(crate) fn condition(&mut self, kind: Kind, id: &str) -> Result<ResourceStatus, CloudFailure> {
         self.call(&action_name("Describe", kind), FakeCallEffect::Read, |world| {
             if !world.is_visible(id) {
                 return Ok(ResourceStatus::Gone);
@@ -355,7 +354,7 @@ impl FakeCloudState {
     /// # Errors
     ///
     /// An injected fault or a failed precondition.
-    pub fn delete(&mut self, kind: Kind, id: &str) -> Result<(), CloudFailure> {
+    pub(crate) fn delete(&mut self, kind: Kind, id: &str) -> Result<(), CloudFailure> {
         let action = action_name("Delete", kind);
         self.call(&action, FakeCallEffect::Idempotent, |world| {
             if !world.is_visible(id) {
@@ -391,7 +390,7 @@ impl FakeCloudState {
     /// # Errors
     ///
     /// An injected fault.
-    pub fn holders(&mut self, kind: Kind, id: &str) -> Result<Vec<ResourceHolder>, CloudFailure> {
+    pub(crate) fn holders(&mut self, kind: Kind, id: &str) -> Result<Vec<ResourceHolder>, CloudFailure> {
         self.call(&action_name("Describe", kind), FakeCallEffect::Read, |world| Ok(guards::find_holders(world, id)))
     }
 

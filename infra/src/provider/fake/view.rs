@@ -17,7 +17,11 @@ impl FakeCloudState {
     /// # Errors
     ///
     /// An injected fault.
-    pub fn observe(&mut self, cluster: &str, desired: &[DesiredResource]) -> Result<ObservedCluster, CloudFailure> {
+    pub(crate) fn observe(
+        &mut self,
+        cluster: &str,
+        desired: &[DesiredResource],
+    ) -> Result<ObservedCluster, CloudFailure> {
         let mut observed = ObservedCluster { cluster: cluster.to_owned(), found: Vec::new(), unseen: Vec::new() };
         // Inject faults once per observation. With one draw for each of 30 calls, hardly any would succeed.
         self.call("Observe", FakeCallEffect::Read, |_| Ok(()))?;

@@ -38,7 +38,8 @@ impl NetworkLayer {
 
     /// Returns the display name.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    #[cfg(test)]
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::SecurityGroup => "security group",
             Self::NetworkAcl => "network acl",

@@ -28,7 +28,7 @@ pub enum NodeListener {
 
 impl NodeListener {
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Api => "api",
             Self::Peer => "peer",
@@ -37,7 +37,7 @@ impl NodeListener {
     }
 
     #[must_use]
-    pub const fn is_udp(self) -> bool {
+    pub(crate) const fn is_udp(self) -> bool {
         matches!(self, Self::Gossip)
     }
 }
@@ -102,7 +102,7 @@ impl PortProbe {
 
     /// Returns the listener that the probe targets.
     #[must_use]
-    pub const fn service(self) -> NodeListener {
+    pub(crate) const fn service(self) -> NodeListener {
         match self {
             Self::ApiOverTls | Self::ApiInPlainText => NodeListener::Api,
             Self::PeerInPlainText | Self::PeerWithoutCertificate => NodeListener::Peer,

@@ -48,7 +48,7 @@ pub enum ReportSource {
 impl ReportSource {
     /// Returns the name used on the command line.
     #[must_use]
-    pub const fn name(&self) -> &'static str {
+    pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Live => "live",
             Self::TerraformPlan => "terraform-plan",

@@ -23,8 +23,11 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-pub use details::{ResourceLocation, TerraformDetails, UnknownAttribute};
-pub use inventory::{AllGroups, read_all_groups};
+pub use details::TerraformDetails;
+pub(crate) use details::{ResourceLocation, UnknownAttribute};
+pub use inventory::AllGroups;
+#[cfg(test)]
+pub(crate) use inventory::read_all_groups;
 pub use {
     formats::known_refusal,
     inventory::{UndecidedBlocks, read_all_groups_with_source, read_unit},

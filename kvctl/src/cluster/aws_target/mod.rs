@@ -51,7 +51,6 @@ pub(crate) struct AwsTarget {
     /// The cluster's entry among this machine's AWS state directories.
     pub(crate) state_entry: AwsClusterDir,
     /// The `node_settings` of the given file. `network` has the recorded ones, until a roll has tried these.
-    #[cfg_attr(not(feature = "aws"), expect(dead_code, reason = "only commands that call AWS apply them"))]
     pub(crate) declared_settings: Option<NodeSettings>,
 }
 

@@ -39,7 +39,6 @@ pub(crate) struct AwsClusterDir {
     /// Whether the directory dates from kvctl 0.1, which shared one among all clusters with the same name.
     is_legacy: bool,
     /// Set for a new directory: the legacy directory of the same name, whose secrets the cluster may be using.
-    #[cfg_attr(not(feature = "aws"), expect(dead_code, reason = "read only in builds with AWS"))]
     pub(crate) legacy_dir: Option<ClusterDir>,
 }
 

@@ -18,7 +18,7 @@ use crate::state::{ClusterDir, read_bounded, secrets};
 
 const SECONDS_PER_DAY: i64 = 24 * 60 * 60;
 /// A certificate that expires within this many days is reported, which leaves a month to renew it.
-pub const WARN_DAYS: i64 = 30;
+pub(crate) const WARN_DAYS: i64 = 30;
 /// Size limit of a certificate file in bytes.
 const MAX_CERTIFICATE_BYTES: u64 = 64 * 1024;
 
@@ -27,7 +27,7 @@ pub(crate) const REMOTE_EXPIRY_ADVICE: &str = "a server's certificate has expire
 
 /// The expiry of one certificate.
 #[derive(Debug, Serialize)]
-pub struct CertificateExpiry {
+pub(crate) struct CertificateExpiry {
     /// The certificate's owner: a node, the load balancer or the CA.
     pub of: String,
     pub file: String,
@@ -39,7 +39,7 @@ pub struct CertificateExpiry {
 
 /// Returns the expiry of the CA certificate and of each node's certificate.
 #[must_use]
-pub fn read_expiries<'a>(dir: &ClusterDir, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<CertificateExpiry> {
+pub(crate) fn read_expiries<'a>(dir: &ClusterDir, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<CertificateExpiry> {
     let ca = ("the authority".to_owned(), secrets::ca_file(dir));
     let nodes = nodes.map(|name| (name.to_string(), secrets::node_files(dir, name).certificate));
     std::iter::once(ca).chain(nodes).map(read_expiry).collect()

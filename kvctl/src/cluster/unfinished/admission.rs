@@ -12,7 +12,6 @@ use crate::state::{self, ClusterDir};
 
 /// A command, or a step of `up` that rolls nodes. The other steps of `up` finish whatever they find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(not(any(test, feature = "aws")), expect(dead_code, reason = "only AWS has instances to replace"))]
 pub(crate) enum Operation {
     /// `up` looks for a roll of `node_settings` to finish.
     ResumeSettings,
@@ -34,10 +33,7 @@ pub(crate) enum Admission<'a> {
     /// The operation starts from the beginning, and leaves any unfinished roll alone.
     Proceed,
     /// The operation takes this roll over.
-    Resume(
-        #[cfg_attr(not(feature = "aws"), expect(dead_code, reason = "only a replacement reads the roll"))]
-        &'a RollJournal,
-    ),
+    Resume(&'a RollJournal),
 }
 
 /// Returns how `operation` deals with what is unfinished.

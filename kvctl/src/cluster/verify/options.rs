@@ -12,7 +12,6 @@ use crate::cluster::layout::Provider;
 
 /// Options of `kvctl verify`.
 #[derive(Debug)]
-#[cfg_attr(not(feature = "aws"), expect(dead_code, reason = "only AWS clusters can be repaired"))]
 pub(crate) struct VerifyOptions {
     /// The topic to verify; `None` means all topics.
     pub(crate) topic: Option<Topic>,

@@ -6,14 +6,11 @@ use std::path::PathBuf;
 
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
-use infra::network;
-use infra::topology::LocalSpec;
 
 use crate::cluster::dispatch::ClusterArguments;
 use crate::cluster::layout::{LayoutOptions, Provider};
 use crate::cluster::options::ToolOptions;
 use crate::context::AwsEngine;
-use crate::error::CommandError;
 
 /// Flags that select the engine of an AWS cluster.
 #[derive(Debug, Clone, Default, Args)]
@@ -93,22 +90,6 @@ impl LayoutArgs {
             gossip_port: self.gossip_port,
             accept_zone_outage: self.accept_zone_outage,
         }
-    }
-
-    /// Overrides a local cluster's specification with these flags.
-    ///
-    /// # Errors
-    /// `--zones` is neither a number nor a list of names.
-    pub fn apply(&self, spec: LocalSpec) -> Result<LocalSpec, CommandError> {
-        self.layout().apply(spec)
-    }
-
-    /// Overrides an AWS network's specification with these flags.
-    ///
-    /// # Errors
-    /// `--zones` is neither a number nor a list of names.
-    pub fn apply_to_network(&self, spec: network::NetworkSpec) -> Result<network::NetworkSpec, CommandError> {
-        self.layout().apply_to_network(spec)
     }
 }
 

@@ -2,17 +2,17 @@
 //!
 //! Each subcommand has its flags in a file of its name; `flags` has those that they share.
 
-pub mod adopt;
-pub mod down;
+pub(crate) mod adopt;
+pub(crate) mod down;
 mod flags;
-pub mod init;
+pub(crate) mod init;
 pub mod list;
-pub mod plan;
-pub mod share;
-pub mod spec;
-pub mod status;
-pub mod top;
-pub mod unprotect;
+pub(crate) mod plan;
+pub(crate) mod share;
+pub(crate) mod spec;
+pub(crate) mod status;
+pub(crate) mod top;
+pub(crate) mod unprotect;
 pub mod up;
 
 use crate::cluster::dispatch::Target;

@@ -54,7 +54,7 @@ struct TopNodeJson<'a> {
 ///
 /// # Errors
 /// The cluster is unknown or unreachable from here, or no node responds to the first poll.
-pub async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, top: &TopArgs) -> Result<Exit, CommandError> {
     let count = match top.count {
         // JSON output is a single document, so it defaults to one frame.
         None if session.settings.output == OutputMode::Json => Some(1),

@@ -35,7 +35,7 @@ impl KeyArgument {
     ///
     /// # Errors
     /// The text is not valid in its encoding.
-    pub fn bytes(&self) -> Result<Vec<u8>, CommandError> {
+    pub(crate) fn bytes(&self) -> Result<Vec<u8>, CommandError> {
         use std::os::unix::ffi::OsStrExt;
         decode(self.key.as_bytes(), self.key_encoding)
     }
@@ -67,7 +67,7 @@ impl PrefixFlag {
 ///
 /// # Errors
 /// The text is not valid in its encoding.
-pub fn decode(text: &[u8], encoding: KeyEncoding) -> Result<Vec<u8>, CommandError> {
+pub(crate) fn decode(text: &[u8], encoding: KeyEncoding) -> Result<Vec<u8>, CommandError> {
     match encoding {
         KeyEncoding::Text => Ok(text.to_vec()),
         KeyEncoding::Percent => key_text::decode(text)
@@ -81,7 +81,7 @@ pub fn decode(text: &[u8], encoding: KeyEncoding) -> Result<Vec<u8>, CommandErro
 
 /// Encodes a key. Returns `None` if plain text is requested and the key is not printable on one line.
 #[must_use]
-pub fn encode(bytes: &[u8], encoding: KeyEncoding) -> Option<String> {
+pub(crate) fn encode(bytes: &[u8], encoding: KeyEncoding) -> Option<String> {
     match encoding {
         KeyEncoding::Text => {
             std::str::from_utf8(bytes).ok().filter(|text| !text.chars().any(char::is_control)).map(str::to_owned)

@@ -6,17 +6,17 @@
 pub mod backup;
 
 mod condition;
-pub mod count;
+pub(crate) mod count;
 pub mod delete;
-pub mod export;
-pub mod get;
-pub mod import;
-pub mod increment;
+pub(crate) mod export;
+pub(crate) mod get;
+pub(crate) mod import;
+pub(crate) mod increment;
 pub mod key;
 pub mod list;
-pub mod put;
-pub mod renew;
-pub mod watch;
+pub(crate) mod put;
+pub(crate) mod renew;
+pub(crate) mod watch;
 
 use std::time::Duration;
 
@@ -105,7 +105,7 @@ impl From<ConsistencyArg> for Consistency {
 impl RequestArgs {
     /// Converts the flags to the client's request options.
     #[must_use]
-    pub fn options(&self) -> Options {
+    pub(crate) fn options(&self) -> Options {
         Options { consistency: Some(self.consistency.into()), timeout: Some(self.timeout) }
     }
 
@@ -113,7 +113,7 @@ impl RequestArgs {
     ///
     /// # Errors
     /// There is no context, or its files cannot be used.
-    pub fn client(&self, session: &Session) -> Result<Client, CommandError> {
+    pub(crate) fn client(&self, session: &Session) -> Result<Client, CommandError> {
         session.client(self.timeout.saturating_add(CLIENT_MARGIN))
     }
 }

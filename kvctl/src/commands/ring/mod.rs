@@ -42,7 +42,7 @@ pub enum Command {
 ///
 /// # Errors
 /// No node responds, or the request is refused.
-pub async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, command: &Command) -> Result<Exit, CommandError> {
     match command {
         Command::Show(show) => show::run(session, show).await,
         Command::History(history) => history::run(session, history).await,

@@ -22,7 +22,7 @@ const CONSOLE_POLL: Duration = Duration::from_secs(5);
 impl InstanceList<'_> {
     /// The id of a node's instance; none if it has none.
     #[must_use]
-    pub fn id(&self, node: &NodeName) -> Option<&str> {
+    pub(crate) fn id(&self, node: &NodeName) -> Option<&str> {
         self.ids.get(node)?.as_deref()
     }
 
@@ -31,7 +31,7 @@ impl InstanceList<'_> {
     }
 
     /// The state of a node's first boot; none if neither the agent nor the console can be read.
-    pub async fn boot(&self, node: &NodeName) -> Option<BootState> {
+    pub(crate) async fn boot(&self, node: &NodeName) -> Option<BootState> {
         let console = self.console(node).await.map(|output| BootState::of_console(&output));
         // A completed boot stays completed, and the console is cheaper than a command.
         if console == Some(BootState::Done) {
@@ -41,7 +41,7 @@ impl InstanceList<'_> {
     }
 
     /// The boot log as the console shows it; empty if it shows none.
-    pub async fn console_log(&self, node: &NodeName) -> String {
+    pub(crate) async fn console_log(&self, node: &NodeName) -> String {
         boot::lines_of_console(&self.console(node).await.unwrap_or_default())
     }
 
@@ -51,7 +51,7 @@ impl InstanceList<'_> {
     ///
     /// # Errors
     /// The script could not be started.
-    pub async fn boot_again(&self, node: &NodeName, user_data: &str) -> Result<(), InstanceError> {
+    pub(crate) async fn boot_again(&self, node: &NodeName, user_data: &str) -> Result<(), InstanceError> {
         // `with_agent_retries` works on a list of nodes, which here has one element. So `started` is never `None`.
         let start =
             async |_: &[NodeName]| BTreeMap::from([(node.clone(), self.agents().boot_again(node, user_data).await)]);

@@ -8,7 +8,7 @@ use kvnode_runtime::clock;
 
 /// A monotonic clock that starts at zero.
 #[derive(Debug, Clone, Copy)]
-pub struct RunClock {
+pub(crate) struct RunClock {
     began: Instant,
     time_scale: f64,
 }
@@ -16,7 +16,7 @@ pub struct RunClock {
 impl RunClock {
     /// Starts a clock that runs `time_scale` times faster than real time. Only tests use a factor other than 1.
     #[must_use]
-    pub fn start(time_scale: f64) -> Self {
+    pub(crate) fn start(time_scale: f64) -> Self {
         Self { began: clock::monotonic_now(), time_scale }
     }
 }

@@ -27,7 +27,7 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(40);
 const RETRY_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The existing instances of a cluster.
-pub struct InstanceList<'a> {
+pub(crate) struct InstanceList<'a> {
     pub(super) cloud: &'a Aws,
     pub(super) ids: InstanceIds,
     /// The nodes whose instances run.
@@ -40,7 +40,7 @@ pub struct InstanceList<'a> {
 }
 
 /// The result of delivering credentials to an instance.
-pub enum ReloadOutcome {
+pub(crate) enum ReloadOutcome {
     /// The running node has reloaded the credentials.
     Runs,
     /// The node is stopped or has no instance, and gets the credentials when it starts.
@@ -51,7 +51,7 @@ pub enum ReloadOutcome {
 
 /// A failed operation on an instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InstanceError {
+pub(crate) struct InstanceError {
     /// The human-readable reason for the failure.
     pub why: String,
     /// Whether the cause is that no SSM agent responds.
@@ -78,7 +78,7 @@ impl<'a> InstanceList<'a> {
     ///
     /// # Errors
     /// The AWS query failed. Nothing was changed.
-    pub async fn find(
+    pub(crate) async fn find(
         cloud: &'a Aws,
         network: &Network,
         desired: &[DesiredResource],
@@ -90,7 +90,7 @@ impl<'a> InstanceList<'a> {
 
     /// Builds the list from resources that were already observed.
     #[must_use]
-    pub fn of(cloud: &'a Aws, network: &Network, observed: &ObservedCluster, time_scale: f64) -> Self {
+    pub(crate) fn of(cloud: &'a Aws, network: &Network, observed: &ObservedCluster, time_scale: f64) -> Self {
         let parameters = network.parameter("").trim_end_matches('/').to_owned();
         let runs = |node: &NodeName| {
             observed
@@ -123,7 +123,7 @@ impl<'a> InstanceList<'a> {
     }
 
     /// Makes all nodes reload the token list.
-    pub async fn take_up_tokens(&self) -> BTreeMap<NodeName, ReloadOutcome> {
+    pub(crate) async fn take_up_tokens(&self) -> BTreeMap<NodeName, ReloadOutcome> {
         let changed =
             ChangedCredentials { tokens: true, parameters: self.parameters.clone(), ..ChangedCredentials::default() };
         let nodes: Vec<NodeName> = self.ids.keys().cloned().collect();
@@ -132,7 +132,7 @@ impl<'a> InstanceList<'a> {
     }
 
     /// Makes `nodes` reload their certificates.
-    pub async fn take_up_certificates(&self, nodes: &[NodeName]) -> BTreeMap<NodeName, ReloadOutcome> {
+    pub(crate) async fn take_up_certificates(&self, nodes: &[NodeName]) -> BTreeMap<NodeName, ReloadOutcome> {
         let changed = ChangedCredentials {
             certificate: true,
             parameters: self.parameters.clone(),
@@ -174,15 +174,6 @@ impl<'a> InstanceList<'a> {
         metrics
     }
 
-    /// Returns the last `lines` log lines of each node.
-    pub async fn journals(
-        &self,
-        nodes: &[NodeName],
-        lines: usize,
-    ) -> BTreeMap<NodeName, Result<String, InstanceError>> {
-        self.search_journals(nodes, lines, "").await
-    }
-
     /// Like [`Self::journals`], but only lines that contain `text`. The instances search their whole journals.
     pub(crate) async fn search_journals(
         &self,
@@ -217,7 +208,11 @@ impl<'a> InstanceList<'a> {
     ///
     /// # Errors
     /// The node has no instance, or its agent does not respond.
-    pub async fn begin_session(&self, node: &NodeName, options: SessionOptions) -> Result<SsmSession, InstanceError> {
+    pub(crate) async fn begin_session(
+        &self,
+        node: &NodeName,
+        options: SessionOptions,
+    ) -> Result<SsmSession, InstanceError> {
         let Some(instance) = self.ids.get(node).cloned().flatten() else {
             return Err((&AgentError::NoInstance).into());
         };
@@ -270,7 +265,7 @@ fn reload_outcomes(reloaded: BTreeMap<NodeName, Result<bool, AgentError>>) -> BT
 ///
 /// # Errors
 /// An AWS query failed or was denied.
-pub async fn observe(
+pub(crate) async fn observe(
     cloud: &Aws,
     kinds: &[Kind],
     network: &Network,

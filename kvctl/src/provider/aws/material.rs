@@ -25,7 +25,7 @@ const RENEW_BEFORE_SECONDS: i64 = 30 * 24 * 60 * 60;
 ///
 /// # Errors
 /// A secret is lost, corrupt or accessible to other users, or the directory cannot be written.
-pub fn ensure_secrets(dir: &ClusterDir, network: &Network, exists: bool) -> Result<(), secrets::Error> {
+pub(crate) fn ensure_secrets(dir: &ClusterDir, network: &Network, exists: bool) -> Result<(), secrets::Error> {
     ensure_lasting_secrets(dir, network, exists, secrets::now_seconds())
 }
 
@@ -34,7 +34,7 @@ pub fn ensure_secrets(dir: &ClusterDir, network: &Network, exists: bool) -> Resu
 ///
 /// # Errors
 /// See [`ensure_secrets`].
-pub fn ensure_lasting_secrets(
+pub(crate) fn ensure_lasting_secrets(
     dir: &ClusterDir,
     network: &Network,
     cluster_exists: bool,
@@ -65,7 +65,7 @@ pub(crate) fn has_only_node_secrets(dir: &ClusterDir, network: &Network) -> bool
 ///
 /// # Errors
 /// The list cannot be read, or its first part cannot be written.
-pub fn first_tokens_file(dir: &ClusterDir) -> Result<PathBuf, state::Error> {
+pub(crate) fn first_tokens_file(dir: &ClusterDir) -> Result<PathBuf, state::Error> {
     let path = dir.tokens_file();
     let list = read_bounded(&path, MAX_TOKEN_LIST_BYTES)?.unwrap_or_default();
     let parts = tokens::split_into_parameters("tokens", &String::from_utf8_lossy(&list));
@@ -80,7 +80,7 @@ pub fn first_tokens_file(dir: &ClusterDir) -> Result<PathBuf, state::Error> {
 
 /// Returns the local file of a parameter, given its path relative to the cluster, or `None` for an unknown parameter.
 #[must_use]
-pub fn secret_file(dir: &ClusterDir, parameter: &str) -> Option<PathBuf> {
+pub(crate) fn secret_file(dir: &ClusterDir, parameter: &str) -> Option<PathBuf> {
     match parameter {
         "ca.pem" => return Some(secrets::ca_file(dir)),
         "gossip-keyring" => return Some(dir.keyring_file()),
@@ -98,7 +98,7 @@ pub fn secret_file(dir: &ClusterDir, parameter: &str) -> Option<PathBuf> {
 
 /// A [`MaterialSource`] that reads from the cluster's directory on demand.
 #[derive(Debug)]
-pub struct ClusterDirMaterial {
+pub(crate) struct ClusterDirMaterial {
     dir: ClusterDir,
     binary: PathBuf,
     sha256: String,
@@ -109,7 +109,7 @@ pub struct ClusterDirMaterial {
 impl ClusterDirMaterial {
     /// Serves the secrets in `dir` and the binary `binary`, whose digest is `sha256`.
     #[must_use]
-    pub fn new(dir: ClusterDir, binary: PathBuf, sha256: String) -> Self {
+    pub(crate) fn new(dir: ClusterDir, binary: PathBuf, sha256: String) -> Self {
         Self { dir, binary, sha256, job_programs: Vec::new() }
     }
 

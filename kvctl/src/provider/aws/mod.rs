@@ -8,13 +8,13 @@
 
 mod agents;
 mod boot;
-pub mod clock;
+pub(crate) mod clock;
 mod command_error;
 pub mod instances;
-pub mod material;
+pub(crate) mod material;
 mod observation;
-pub mod plugin;
+pub(crate) mod plugin;
 pub(crate) mod prometheus_token;
 pub(crate) mod relay;
 mod remote_command;
-pub mod roll;
+pub(crate) mod roll;

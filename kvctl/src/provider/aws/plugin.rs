@@ -32,7 +32,7 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The plugin's path, and the arguments that all sessions share.
 #[derive(Debug, Clone)]
-pub struct SessionManagerPlugin {
+pub(crate) struct SessionManagerPlugin {
     path: PathBuf,
     region: String,
     profile: String,
@@ -42,7 +42,7 @@ pub struct SessionManagerPlugin {
 
 /// A local port that is forwarded to a node. Dropping it closes the tunnel.
 #[derive(Debug)]
-pub struct SsmTunnel {
+pub(crate) struct SsmTunnel {
     child: Child,
     /// The plugin keeps printing, so it would exit on a closed pipe, and block on a full one.
     stdout: Lines<BufReader<ChildStdout>>,
@@ -70,7 +70,7 @@ impl SessionManagerPlugin {
     ///
     /// # Errors
     /// The plugin is missing, cannot be run, or is too old.
-    pub async fn locate(
+    pub(crate) async fn locate(
         search_path: &[PathBuf],
         region: &str,
         profile: Option<&str>,
@@ -116,7 +116,7 @@ impl SessionManagerPlugin {
 
     /// Replaces this process with the plugin, for an interactive session. Returns only on failure.
     #[must_use]
-    pub fn exec(&self, session: &SsmSession) -> std::io::Error {
+    pub(crate) fn exec(&self, session: &SsmSession) -> std::io::Error {
         self.command(session).exec()
     }
 
@@ -124,7 +124,7 @@ impl SessionManagerPlugin {
     ///
     /// # Errors
     /// The plugin failed to start, exited, or opened no port in time.
-    pub async fn open(&self, session: &SsmSession) -> Result<SsmTunnel, String> {
+    pub(crate) async fn open(&self, session: &SsmSession) -> Result<SsmTunnel, String> {
         let mut command = Command::from(self.command(session));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         command.env("SSM_PLUGIN_LOCAL_HOST", "127.0.0.1");
@@ -194,12 +194,6 @@ fn parse_port(line: &str) -> Option<u16> {
 fn is_new_enough(version: &str) -> bool {
     let parts: Option<Vec<u32>> = version.split('.').map(|part| part.parse().ok()).collect();
     parts.is_some_and(|parts| parts.as_slice() >= &MIN_VERSION[..])
-}
-
-impl SessionManagerPlugin {
-    pub fn become_it(&self, session: &SsmSession) -> std::io::Error {
-        self.exec(session)
-    }
 }
 
 #[cfg(test)]

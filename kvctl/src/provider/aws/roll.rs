@@ -42,7 +42,7 @@ const PROBE_PURPOSE: &str = "kvctl: write and read";
 const NO_CLIENT_TOKEN: &str = "";
 
 /// The inputs for finding a cluster's instances.
-pub struct AwsRollTarget {
+pub(crate) struct AwsRollTarget {
     /// The AWS provider, which reads its material from the cluster's directory.
     pub cloud: Aws,
     /// The directory with the cluster's secrets.
@@ -56,7 +56,7 @@ pub struct AwsRollTarget {
 }
 
 /// The roll driver for a cluster in AWS.
-pub struct AwsRollDriver {
+pub(crate) struct AwsRollDriver {
     cluster: AwsRollTarget,
     instances: instances::InstanceIds,
     /// The target group; none without a load balancer.
@@ -87,7 +87,11 @@ impl AwsRollDriver {
     ///
     /// # Errors
     /// The AWS query failed. Nothing was changed.
-    pub async fn find(cluster: AwsRollTarget, change: &RollChange, settings: Vec<u8>) -> Result<Self, CloudFailure> {
+    pub(crate) async fn find(
+        cluster: AwsRollTarget,
+        change: &RollChange,
+        settings: Vec<u8>,
+    ) -> Result<Self, CloudFailure> {
         let kinds = [Kind::Instance, Kind::TargetGroup];
         let seen = instances::observe(&cluster.cloud, &kinds, &cluster.network, &cluster.desired).await?;
         let instances = instances::instance_ids(&seen, &cluster.network);
@@ -107,7 +111,7 @@ impl AwsRollDriver {
     }
 
     /// Cleans up on the instances. Call it after the last observation or action.
-    pub async fn leave(&self) {
+    pub(crate) async fn leave(&self) {
         self.agents().clean_up().await;
     }
 
@@ -201,7 +205,7 @@ impl AwsRollDriver {
     ///
     /// # Errors
     /// AWS rejected the call. It is safe to retry.
-    pub async fn register(&self, node: &NodeName) -> Result<(), ActionError> {
+    pub(crate) async fn register(&self, node: &NodeName) -> Result<(), ActionError> {
         if let Some((resource, ids)) = self.target(node) {
             let made = self.cluster.cloud.create(&resource, &ids, NO_CLIENT_TOKEN).await;
             made.map_err(|failure| ActionError::because("the load balancer does not accept it", &failure))?;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::settings::SharedSettings;
 use crate::provider::digest::sha256;
 use crate::rolling::change::ChangeSide;
-pub use crate::state::hosts::{cluster_dir, list_clusters, specification_file};
+pub(crate) use crate::state::hosts::{cluster_dir, list_clusters, specification_file};
 use crate::state::{ClusterDir, Error, read_bounded};
 
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
@@ -24,7 +24,7 @@ const VERSION: u32 = 1;
 /// The contents of `hosts.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct HostsState {
+pub(crate) struct HostsState {
     pub(super) version: u32,
     /// Whether the ring was formed. From then on, secrets are never regenerated.
     pub formed: bool,
@@ -47,7 +47,7 @@ impl Default for HostsState {
 /// Returns the path of the target specification, which exists while hosts are being removed. The saved specification
 /// still lists those hosts until they are gone.
 #[must_use]
-pub fn target_spec_file(dir: &ClusterDir) -> PathBuf {
+pub(crate) fn target_spec_file(dir: &ClusterDir) -> PathBuf {
     dir.root().join("next.yaml")
 }
 
@@ -55,7 +55,7 @@ pub fn target_spec_file(dir: &ClusterDir) -> PathBuf {
 ///
 /// # Errors
 /// The file cannot be replaced; the old one is in place.
-pub fn save_target_spec(dir: &ClusterDir, next: &Hosts) -> Result<(), Error> {
+pub(crate) fn save_target_spec(dir: &ClusterDir, next: &Hosts) -> Result<(), Error> {
     ClusterDir::ensure_dir(dir.root())?;
     let text = spec::render(&Specification::Hosts(Box::new(next.clone())));
     Ok(write_private(&target_spec_file(dir), text.as_bytes())?)
@@ -65,7 +65,7 @@ pub fn save_target_spec(dir: &ClusterDir, next: &Hosts) -> Result<(), Error> {
 ///
 /// # Errors
 /// The file cannot be removed.
-pub fn remove_target_spec(dir: &ClusterDir) -> Result<(), Error> {
+pub(crate) fn remove_target_spec(dir: &ClusterDir) -> Result<(), Error> {
     let path = target_spec_file(dir);
     match fs::remove_file(&path) {
         Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
@@ -84,7 +84,7 @@ impl HostsState {
     ///
     /// # Errors
     /// The file cannot be read or parsed, or has another format version.
-    pub fn load(dir: &ClusterDir) -> Result<Self, Error> {
+    pub(crate) fn load(dir: &ClusterDir) -> Result<Self, Error> {
         let path = state_file(dir);
         let Some(bytes) = read_bounded(&path, MAX_FILE_BYTES)? else { return Ok(Self::default()) };
         let invalid = |reason: String| Error::HalfWritten { path: path.clone(), reason };
@@ -138,7 +138,7 @@ impl HostsState {
     ///
     /// # Errors
     /// A file cannot be replaced; the old one is in place.
-    pub fn save(&self, dir: &ClusterDir, hosts: &Hosts) -> Result<(), Error> {
+    pub(crate) fn save(&self, dir: &ClusterDir, hosts: &Hosts) -> Result<(), Error> {
         ClusterDir::ensure_dir(dir.root())?;
         let yaml = spec::render(&Specification::Hosts(Box::new(hosts.clone())));
         write_private(&specification_file(dir), yaml.as_bytes())?;
@@ -149,7 +149,7 @@ impl HostsState {
 
 /// Returns the path of the stored binary with this digest.
 #[must_use]
-pub fn stored_binary_path(dir: &ClusterDir, digest: &str) -> PathBuf {
+pub(crate) fn stored_binary_path(dir: &ClusterDir, digest: &str) -> PathBuf {
     dir.root().join("programs").join(digest).join("kvnode")
 }
 
@@ -157,7 +157,7 @@ pub fn stored_binary_path(dir: &ClusterDir, digest: &str) -> PathBuf {
 ///
 /// # Errors
 /// The binary cannot be read, or the directory cannot be written.
-pub fn store_binary(dir: &ClusterDir, binary: &Path) -> Result<String, Error> {
+pub(crate) fn store_binary(dir: &ClusterDir, binary: &Path) -> Result<String, Error> {
     let digest = sha256(binary)?;
     let stored = stored_binary_path(dir, &digest);
     if stored.exists() && sha256(&stored)? == digest {

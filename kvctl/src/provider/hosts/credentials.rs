@@ -38,7 +38,7 @@ fn credential_files(dir: &ClusterDir, node: &NodeName) -> [(&'static str, &'stat
 ///
 /// # Errors
 /// The host is unreachable or has no node installed. It has either the old files or all the new ones.
-pub async fn deliver(ssh: &Ssh, host: &Host, dir: &ClusterDir) -> Result<bool, Error> {
+pub(crate) async fn deliver(ssh: &Ssh, host: &Host, dir: &ClusterDir) -> Result<bool, Error> {
     let files = credential_files(dir, &host.node.name);
     for (name, owner, mode, path) in &files {
         let arguments = [*name, *owner, *mode];

@@ -20,7 +20,7 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The facts that a host reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct HostFacts {
+pub(crate) struct HostFacts {
     /// The operating system, for example `Debian GNU/Linux 12 (bookworm)`.
     pub system: String,
     /// The architecture and glibc version.
@@ -52,7 +52,7 @@ pub struct HostFacts {
 
 /// The service's state according to systemd.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SystemdService {
+pub(crate) struct SystemdService {
     /// The unit's state, for example `active`, `inactive`, `failed` or `activating`.
     pub state: String,
     /// Whether the service starts at boot.
@@ -67,7 +67,7 @@ pub struct SystemdService {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HostDisk {
+pub(crate) struct HostDisk {
     /// The file system's size in bytes.
     pub total: u64,
     /// Bytes available to the service.
@@ -76,7 +76,7 @@ pub struct HostDisk {
 
 impl HostDisk {
     #[must_use]
-    pub fn free_percent(self) -> u64 {
+    pub(crate) fn free_percent(self) -> u64 {
         self.free.saturating_mul(100) / self.total.max(1)
     }
 }
@@ -84,17 +84,9 @@ impl HostDisk {
 impl SystemdService {
     /// Whether the service is running or starting.
     #[must_use]
-    pub fn runs(&self) -> bool {
+    pub(crate) fn runs(&self) -> bool {
         matches!(self.state.as_str(), "active" | "activating" | "reloading")
     }
-}
-
-/// Gathers a host's facts.
-///
-/// # Errors
-/// The host is unreachable, or the script fails.
-pub async fn observe(ssh: &Ssh, host: &Host) -> Result<HostFacts, Error> {
-    run_script(ssh, host, &[]).await
 }
 
 /// Like [`observe`], and also looks for the store where the specification puts it.
@@ -119,7 +111,7 @@ async fn run_script(ssh: &Ssh, host: &Host, arguments: &[&str]) -> Result<HostFa
 impl HostFacts {
     /// Whether the installed binary differs from the running one.
     #[must_use]
-    pub fn restart_is_due(&self) -> bool {
+    pub(crate) fn restart_is_due(&self) -> bool {
         self.running_program.is_some() && self.running_program != self.next_program
     }
 
@@ -136,7 +128,7 @@ impl HostFacts {
     /// Parses the script's output. `sent` and `received` are the local times before and after the call, in
     /// microseconds.
     #[must_use]
-    pub fn parse(text: &str, sent: u64, received: u64) -> Self {
+    pub(crate) fn parse(text: &str, sent: u64, received: u64) -> Self {
         let value = |key: &str| find_value(text, key);
         let digest = |key: &str| value(key).as_deref().and_then(digest_of_path);
 

@@ -26,14 +26,14 @@ const MAX_SEEDS: usize = 32;
 
 /// Host variables and group memberships.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct AnsibleInventory {
+pub(crate) struct AnsibleInventory {
     hosts: BTreeMap<String, Map<String, Value>>,
     groups: BTreeMap<String, Vec<String>>,
 }
 
 impl AnsibleInventory {
     /// Adds a node to the `kvnode` group and to its zone's group.
-    pub fn add(&mut self, node: &str, zone: &str, variables: Map<String, Value>) {
+    pub(crate) fn add(&mut self, node: &str, zone: &str, variables: Map<String, Value>) {
         for group in [NODES_GROUP.to_owned(), group_of_zone(zone)] {
             self.groups.entry(group).or_default().push(node.to_owned());
         }
@@ -49,13 +49,13 @@ impl AnsibleInventory {
 
     /// Variables of one host; none if there is no such host.
     #[must_use]
-    pub fn host(&self, name: &str) -> Option<Value> {
+    pub(crate) fn host(&self, name: &str) -> Option<Value> {
         self.hosts.get(name).cloned().map(Value::Object)
     }
 
     /// Renders the inventory as the `--list` output of an inventory script.
     #[must_use]
-    pub fn list(&self) -> Value {
+    pub(crate) fn list(&self) -> Value {
         let mut document = Map::new();
         document.insert("_meta".to_owned(), json!({ "hostvars": self.hosts }));
         document.insert("all".to_owned(), json!({ "children": self.groups.keys().collect::<Vec<_>>() }));
@@ -67,7 +67,7 @@ impl AnsibleInventory {
 
     /// Renders the inventory in the format of an inventory file.
     #[must_use]
-    pub fn file(&self) -> Value {
+    pub(crate) fn file(&self) -> Value {
         let members = |hosts: &Vec<String>| hosts.iter().map(|host| (host.clone(), Value::Null)).collect::<Map<_, _>>();
         let groups: Map<String, Value> =
             self.groups.iter().map(|(group, hosts)| (group.clone(), json!({ "hosts": members(hosts) }))).collect();
@@ -82,7 +82,7 @@ fn group_of_zone(zone: &str) -> String {
 
 /// A provider-independent description of a cluster's nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InventoryCluster {
+pub(crate) struct InventoryCluster {
     pub cluster: String,
     /// Ports, the same on every node.
     pub ports: Ports,
@@ -95,7 +95,7 @@ pub struct InventoryCluster {
 
 impl InventoryCluster {
     #[must_use]
-    pub fn of(topology: &Topology) -> Self {
+    pub(crate) fn of(topology: &Topology) -> Self {
         let spec = topology.draft();
         let node = |node: &TopologyNode| (node.name.clone(), node.zone.clone(), *node.api.ip());
         Self {
@@ -109,7 +109,11 @@ impl InventoryCluster {
 
     /// Builds the inventory. `more` returns a node's provider-specific variables.
     #[must_use]
-    pub fn inventory(&self, dir: &ClusterDir, more: impl Fn(&NodeName) -> Map<String, Value>) -> AnsibleInventory {
+    pub(crate) fn inventory(
+        &self,
+        dir: &ClusterDir,
+        more: impl Fn(&NodeName) -> Map<String, Value>,
+    ) -> AnsibleInventory {
         let mut inventory = AnsibleInventory::default();
         for (name, zone, address) in &self.nodes {
             let mut variables = self.variables(dir, name, zone, *address);
@@ -159,7 +163,7 @@ fn into_json_object(value: Value) -> Map<String, Value> {
 
 /// The inventory of a cluster on hosts.
 #[must_use]
-pub fn from_hosts(dir: &ClusterDir, hosts: &Hosts, state: &HostsState) -> AnsibleInventory {
+pub(crate) fn from_hosts(dir: &ClusterDir, hosts: &Hosts, state: &HostsState) -> AnsibleInventory {
     InventoryCluster::of(hosts.topology()).inventory(dir, |name| {
         let mut variables = hosts.host(name).map(|host| host_variables(dir, hosts, host)).unwrap_or_default();
         variables.extend(cluster_variables(dir, hosts, state));

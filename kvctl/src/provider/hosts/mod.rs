@@ -7,20 +7,20 @@
 //! checks a host's requirements, and `tunnel` reaches a blocked API through ssh. `ssh_config` reads the
 //! operator's logins, and `data` finds a node's data. The callers make all decisions.
 
-pub mod ansible;
-pub mod cluster_state;
-pub mod credentials;
+pub(crate) mod ansible;
+pub(crate) mod cluster_state;
+pub(crate) mod credentials;
 pub(crate) mod data;
-pub mod facts;
+pub(crate) mod facts;
 mod faults;
 pub(crate) mod inspection;
-pub mod inventory;
+pub(crate) mod inventory;
 mod patch;
-pub mod read_token;
-pub mod roll;
+pub(crate) mod read_token;
+pub(crate) mod roll;
 mod rollback;
 pub(crate) mod service;
-pub mod settings;
-pub mod ssh;
+pub(crate) mod settings;
+pub(crate) mod ssh;
 pub(crate) mod ssh_config;
 pub(crate) mod tunnel;

@@ -14,7 +14,7 @@ use crate::state::{ClusterDir, check_private};
 const NAME: &str = "playbooks";
 
 #[must_use]
-pub fn read_token_file(dir: &ClusterDir) -> PathBuf {
+pub(crate) fn read_token_file(dir: &ClusterDir) -> PathBuf {
     dir.root().join("read.token")
 }
 
@@ -22,7 +22,7 @@ pub fn read_token_file(dir: &ClusterDir) -> PathBuf {
 ///
 /// # Errors
 /// The directory cannot be written, or the file is accessible to other users.
-pub fn ensure(dir: &ClusterDir) -> Result<(), Error> {
+pub(crate) fn ensure(dir: &ClusterDir) -> Result<(), Error> {
     let path = read_token_file(dir);
     check_private(&path, 0o600)?;
     let mut entries = secrets::read_tokens(dir)?;

@@ -40,7 +40,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// The driver cannot be created. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// The cluster's certificate or token cannot be used.
     #[error(transparent)]
     Clients(#[from] ClientsError),
@@ -53,7 +53,7 @@ pub enum Error {
 }
 
 /// The roll driver for a cluster on hosts.
-pub struct HostsRollDriver {
+pub(crate) struct HostsRollDriver {
     dir: ClusterDir,
     hosts: Hosts,
     pub(super) ssh: Ssh,
@@ -78,7 +78,13 @@ impl HostsRollDriver {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn new(dir: ClusterDir, hosts: Hosts, state: HostsState, ssh: Ssh, change: &RollChange) -> Result<Self, Error> {
+    pub(crate) fn new(
+        dir: ClusterDir,
+        hosts: Hosts,
+        state: HostsState,
+        ssh: Ssh,
+        change: &RollChange,
+    ) -> Result<Self, Error> {
         let nodes = NodeClients::with_timeout(&dir, hosts.topology(), REQUEST_TIMEOUT)?.nodes(hosts.topology());
         let binary_digest = change.program.as_deref().map(|binary| store_binary(&dir, binary)).transpose()?;
         let settings = change.config.as_deref().map(read_settings).transpose()?;

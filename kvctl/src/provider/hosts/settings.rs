@@ -37,13 +37,13 @@ pub(crate) const PER_NODE_SETTINGS: [&str; 22] = [
 ];
 
 /// Unparsed setting values by name.
-pub type SharedSettings = BTreeMap<String, String>;
+pub(crate) type SharedSettings = BTreeMap<String, String>;
 
 /// Reads the shared settings of a file.
 ///
 /// # Errors
 /// All errors in the file, each with its position.
-pub fn parse(path: &str, text: &str) -> Result<SharedSettings, Vec<ConfigError>> {
+pub(crate) fn parse(path: &str, text: &str) -> Result<SharedSettings, Vec<ConfigError>> {
     let mut raw_settings = RawSettings::default();
     let mut errors = Vec::new();
     collect_settings(path, text, &mut raw_settings, &mut errors);
@@ -69,7 +69,7 @@ pub(crate) fn find_ignored(path: &str, text: &str) -> Vec<&'static str> {
 
 /// Returns `settings` plus the storage engine that cluster.yaml names.
 #[must_use]
-pub fn with_engine(settings: &SharedSettings, engine: StorageEngine) -> SharedSettings {
+pub(crate) fn with_engine(settings: &SharedSettings, engine: StorageEngine) -> SharedSettings {
     let mut all = settings.clone();
     all.extend(engine.setting().map(|engine| ("storage-engine".to_owned(), engine.to_owned())));
     all
@@ -77,7 +77,7 @@ pub fn with_engine(settings: &SharedSettings, engine: StorageEngine) -> SharedSe
 
 /// Replaces the shared settings in a host's configuration, in the format that the playbook writes.
 #[must_use]
-pub fn merge(configuration: &str, settings: &SharedSettings) -> String {
+pub(crate) fn merge(configuration: &str, settings: &SharedSettings) -> String {
     let mut lines: Vec<String> =
         configuration.lines().filter(|line| !sets_shared_setting(line)).map(str::to_owned).collect();
     // JSON supplies the quotes and escapes for the TOML string.

@@ -48,7 +48,7 @@ const SHARING_OPTIONS: [&str; 2] = ["ControlMaster=auto", "ControlPersist=60s"];
 
 /// A failure to run a command on a host.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// There is no ssh on this machine. Nothing was changed.
     #[error("ssh was not found in the search path")]
     NoProgram,
@@ -80,7 +80,7 @@ pub enum Error {
 
 /// A script to run on a host.
 #[derive(Debug, Clone, Copy)]
-pub struct RemoteCommand<'a> {
+pub(crate) struct RemoteCommand<'a> {
     /// The action, for messages: `{node} could not {what}`.
     pub what: &'static str,
     /// A POSIX shell script; run as root.
@@ -95,7 +95,7 @@ pub struct RemoteCommand<'a> {
 
 /// The ssh client for a cluster's hosts.
 #[derive(Debug, Clone)]
-pub struct Ssh {
+pub(crate) struct Ssh {
     binary: PathBuf,
     dir: PathBuf,
     host_keys: HostKeyPolicy,
@@ -109,7 +109,7 @@ impl Ssh {
     ///
     /// # Errors
     /// ssh is not installed, or the directory cannot be created.
-    pub fn find(search_path: &[PathBuf], hosts: &Hosts, dir: &ClusterDir) -> Result<Self, Error> {
+    pub(crate) fn find(search_path: &[PathBuf], hosts: &Hosts, dir: &ClusterDir) -> Result<Self, Error> {
         let ssh = Self {
             binary: find_binary(search_path).ok_or(Error::NoProgram)?,
             dir: dir.root().join(SSH_DIR),
@@ -127,7 +127,7 @@ impl Ssh {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn run(&self, host: &Host, remote_command: &RemoteCommand<'_>) -> Result<String, Error> {
+    pub(crate) async fn run(&self, host: &Host, remote_command: &RemoteCommand<'_>) -> Result<String, Error> {
         let input = match remote_command.input {
             None => Stdio::null(),
             Some(path) => open_input(path)?,
@@ -155,7 +155,7 @@ impl Ssh {
     }
 
     /// Starts a script without waiting for it, for use when kvctl is about to exit. Use [`Ssh::run`] to get a result.
-    pub fn spawn_detached(&self, host: &Host, script: &str) {
+    pub(crate) fn spawn_detached(&self, host: &Host, script: &str) {
         let mut command = self.command(host, &remote_command_line(&host.ssh_user, script, &[]));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
         // kvctl is exiting, so the error cannot be reported.
@@ -200,7 +200,7 @@ pub(super) fn find_binary(search_path: &[PathBuf]) -> Option<PathBuf> {
 
 /// Returns the ssh options for a host that kvctl and Ansible share.
 #[must_use]
-pub fn common_options(dir: &ClusterDir, hosts: &Hosts, node: &NodeName) -> Vec<String> {
+pub(crate) fn common_options(dir: &ClusterDir, hosts: &Hosts, node: &NodeName) -> Vec<String> {
     let dir = dir.root().join(SSH_DIR);
     let jump = hosts.host(node).and_then(|host| hosts.jump(host));
     let socket = hosts.host(node).map(|host| socket_name(host, jump.as_ref()));
@@ -362,12 +362,6 @@ pub(crate) fn key_removal_command(output: &str) -> Option<String> {
     let (file, _line) = place.rsplit_once(':')?;
     let (host, _) = line_after("Host key for ")?.split_once(" has changed")?;
     Some(format!("ssh-keygen -f {} -R {}", shell_quote(file), shell_quote(host)))
-}
-
-impl Ssh {
-    pub fn tell(&self, host: &Host, script: &str) {
-        self.spawn_detached(host, script);
-    }
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ const DIGEST_DIGITS: usize = 16;
 
 /// A file could not be stored. No node was changed.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("cannot {action} {}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// The cluster's directory cannot be used.
@@ -43,7 +43,7 @@ pub enum Error {
 ///
 /// # Errors
 /// See [`Error`].
-pub fn store_change(dir: &ClusterDir, change: &RollChange) -> Result<RollChange, Error> {
+pub(crate) fn store_change(dir: &ClusterDir, change: &RollChange) -> Result<RollChange, Error> {
     let program = change.program.as_deref().map(|path| {
         check_is_kvnode(path)?;
         store_binary(dir, path)
@@ -56,7 +56,7 @@ pub fn store_change(dir: &ClusterDir, change: &RollChange) -> Result<RollChange,
 ///
 /// # Errors
 /// See [`Error`].
-pub fn store_remote_change(dir: &ClusterDir, change: &RollChange) -> Result<RollChange, Error> {
+pub(crate) fn store_remote_change(dir: &ClusterDir, change: &RollChange) -> Result<RollChange, Error> {
     let program = change.program.as_deref().map(|path| store_binary(dir, path));
     let config = change.config.as_deref().map(|path| store_config(dir, path));
     Ok(RollChange { program: program.transpose()?, config: config.transpose()?, certificates: change.certificates })
@@ -70,7 +70,7 @@ pub(crate) fn store_config(dir: &ClusterDir, path: &Path) -> Result<PathBuf, Err
 ///
 /// # Errors
 /// See [`Error`].
-pub fn store_binary(dir: &ClusterDir, path: &Path) -> Result<PathBuf, Error> {
+pub(crate) fn store_binary(dir: &ClusterDir, path: &Path) -> Result<PathBuf, Error> {
     // Daemon processes are recognised by this name prefix.
     copy(dir, path, "kvnode-", 0o700)
 }
@@ -130,7 +130,7 @@ fn copy_and_digest(source: &mut impl Read, target: &mut impl Write) -> io::Resul
 
 /// Returns `original` if its content still matches `copy`, and otherwise `copy`.
 #[must_use]
-pub fn original_or_copy(original: &Path, copy: &Path) -> PathBuf {
+pub(crate) fn original_or_copy(original: &Path, copy: &Path) -> PathBuf {
     let digest = File::open(original).and_then(|mut file| copy_and_digest(&mut file, &mut io::sink()));
     let name = copy.file_name().unwrap_or_default().to_string_lossy();
     let same = digest.is_ok_and(|digest| name.ends_with(&digest));
@@ -139,18 +139,18 @@ pub fn original_or_copy(original: &Path, copy: &Path) -> PathBuf {
 
 /// Returns the device and inode, which identify a file while it is in use.
 #[must_use]
-pub fn file_id(path: &Path) -> Option<(u64, u64)> {
+pub(crate) fn file_id(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 /// Whether two paths refer to the same file.
 #[must_use]
-pub fn same_file(path: &Path, other: &Path) -> bool {
+pub(crate) fn same_file(path: &Path, other: &Path) -> bool {
     file_id(path).is_some_and(|id| file_id(other) == Some(id))
 }
 
 /// Removes unused copies. Errors are ignored, since a leftover only wastes disk space.
-pub fn remove_unused(dir: &ClusterDir, in_use: &BTreeSet<PathBuf>) {
+pub(crate) fn remove_unused(dir: &ClusterDir, in_use: &BTreeSet<PathBuf>) {
     let Ok(entries) = fs::read_dir(dir.kept_dir()) else { return };
     for path in entries.filter_map(|entry| Some(entry.ok()?.path())).filter(|path| !in_use.contains(path)) {
         drop(fs::remove_file(path));

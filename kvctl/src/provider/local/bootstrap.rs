@@ -189,13 +189,13 @@ async fn first_unready_node(clients: &NodeClients) -> Result<Option<String>, Err
 }
 
 /// Displays the condition that the bootstrap is waiting for.
-pub trait WaitProgress {
+pub(crate) trait WaitProgress {
     /// Called on every poll with the condition that does not hold yet.
     fn waiting(&self, what: &str);
 }
 
 /// The deadline and progress output that all bootstrap steps share.
-pub struct BootstrapWait<'a, W> {
+pub(crate) struct BootstrapWait<'a, W> {
     /// The daemons started by this run. The wait fails if one exits.
     pub started: &'a mut [StartedNode],
     pub deadline: Instant,
@@ -228,7 +228,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn answers(&mut self, node: &NodeName, client: &Client) -> Result<(), Error> {
+    pub(crate) async fn answers(&mut self, node: &NodeName, client: &Client) -> Result<(), Error> {
         self.until(async || match client.livez().await {
             Ok(probe) if probe.ok => Ok(()),
             Ok(probe) => Err(format!("{node} says: {}", probe.text.trim())),
@@ -241,7 +241,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn all_see_all(&mut self, clients: &NodeClients) -> Result<(), Error> {
+    pub(crate) async fn all_see_all(&mut self, clients: &NodeClients) -> Result<(), Error> {
         self.until(async || {
             let views = join_all(clients.all().map(|(name, client)| async move { (name, client.nodes().await) })).await;
             for (viewer, view) in views {
@@ -259,7 +259,11 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
     ///
     /// # Errors
     /// See [`Error`]. An existing ring with different nodes is never changed.
-    pub async fn form_ring(&mut self, topology: &Topology, clients: &NodeClients) -> Result<BootstrapResponse, Error> {
+    pub(crate) async fn form_ring(
+        &mut self,
+        topology: &Topology,
+        clients: &NodeClients,
+    ) -> Result<BootstrapResponse, Error> {
         let spec = topology.draft();
         let names = topology.nodes().iter().map(|node| node.name.to_string()).collect();
         let request = BootstrapRequest { nodes: names, replicas: spec.replicas, partitions: spec.partitions };
@@ -277,16 +281,6 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
             })
             .await?;
         answer.map_err(|source| Error::NotFormed { source: Box::new(source) })
-    }
-
-    /// Waits until every node says that it is ready. A full disk, or another condition that needs an operator, ends the
-    /// wait early.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn all_ready(&mut self, clients: &NodeClients) -> Result<(), Error> {
-        while self.ready_or_rebuilding(clients).await? == ReadinessOutcome::Rebuilding {}
-        Ok(())
     }
 
     /// Like [`Self::all_ready`], but also returns while a rebuild is advancing, so that the caller can allow more time.
@@ -329,7 +323,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn probe(&mut self, clients: &NodeClients) -> Result<(), Error> {
+    pub(crate) async fn probe(&mut self, clients: &NodeClients) -> Result<(), Error> {
         let nodes: Vec<_> = clients.all().collect();
         // `until` retries on `Err`. A wrong read is passed out as `Ok` instead, because a retry could hide it.
         let wrong_read = self

@@ -18,7 +18,7 @@ use crate::rolling::settings::NodeSettings;
 use crate::state::{self, ClusterDir, secrets};
 
 /// The file name of the daemon's binary.
-pub const KVNODE_BINARY: &str = "kvnode";
+pub(crate) const KVNODE_BINARY: &str = "kvnode";
 /// Poll interval while waiting for a process to exit.
 const POLL: Duration = Duration::from_millis(20);
 /// How long a killed process may take to exit. One that takes longer is blocked on a faulty device.
@@ -75,7 +75,7 @@ fn describe_search(tried: &[PathBuf]) -> String {
 ///
 /// # Errors
 /// The binary was not found.
-pub fn find_binary(named: Option<&Path>, search_path: &[PathBuf]) -> Result<PathBuf, Error> {
+pub(crate) fn find_binary(named: Option<&Path>, search_path: &[PathBuf]) -> Result<PathBuf, Error> {
     let tried: Vec<PathBuf> = match named {
         Some(named) => vec![std::path::absolute(named).unwrap_or_else(|_| named.to_owned())],
         None => {
@@ -88,7 +88,7 @@ pub fn find_binary(named: Option<&Path>, search_path: &[PathBuf]) -> Result<Path
 
 /// The resources that local nodes share.
 #[derive(Debug, Clone, Copy)]
-pub struct MachineResources {
+pub(crate) struct MachineResources {
     /// Cores that this process may use.
     pub cores: usize,
     /// Bytes of memory that this process may use.
@@ -97,7 +97,7 @@ pub struct MachineResources {
 
 impl MachineResources {
     #[must_use]
-    pub fn observe() -> Self {
+    pub(crate) fn observe() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         Self { cores, memory: memory::usable() }
     }
@@ -105,14 +105,14 @@ impl MachineResources {
 
 /// Divides the cores among the nodes, with at least one worker thread each.
 #[must_use]
-pub fn worker_threads(cores: usize, nodes: usize) -> usize {
+pub(crate) fn worker_threads(cores: usize, nodes: usize) -> usize {
     (cores / nodes.max(1)).max(1)
 }
 
 /// Returns a node's command line. Its flags take precedence over the configuration file, so the node's shares of the
 /// machine are left out if that file sets them.
 #[must_use]
-pub fn node_arguments(
+pub(crate) fn node_arguments(
     topology: &Topology,
     node: &TopologyNode,
     dir: &ClusterDir,
@@ -174,13 +174,13 @@ fn select_seeds<'a>(topology: &'a Topology, node: &TopologyNode) -> Vec<&'a Topo
 
 /// The value of an option on a daemon's command line.
 #[must_use]
-pub fn flag_value<'a>(arguments: &'a [String], option: &str) -> Option<&'a str> {
+pub(crate) fn flag_value<'a>(arguments: &'a [String], option: &str) -> Option<&'a str> {
     arguments.chunks(2).find(|pair| pair[0] == option).and_then(|pair| pair.get(1)).map(String::as_str)
 }
 
 /// Describes the differences between a node's actual and desired command line.
 #[must_use]
-pub fn describe_argument_drift(started: &[String], desired: &[String]) -> Vec<String> {
+pub(crate) fn describe_argument_drift(started: &[String], desired: &[String]) -> Vec<String> {
     let started = compared_flag_pairs(started);
     let desired = compared_flag_pairs(desired);
     let new = desired.iter().filter(|pair| !started.contains(pair)).map(|pair| format!("desired {}", pair.join(" ")));
@@ -195,7 +195,7 @@ fn compared_flag_pairs(arguments: &[String]) -> Vec<&[String]> {
 
 /// A daemon that was just started.
 #[derive(Debug)]
-pub struct StartedNode {
+pub(crate) struct StartedNode {
     node: String,
     child: Child,
     log: PathBuf,
@@ -207,7 +207,7 @@ pub struct StartedNode {
 ///
 /// # Errors
 /// A directory or the log cannot be created, or is accessible to other users. Nothing was started.
-pub fn prepare_node_files(node: &TopologyNode, dir: &ClusterDir) -> Result<(), Error> {
+pub(crate) fn prepare_node_files(node: &TopologyNode, dir: &ClusterDir) -> Result<(), Error> {
     ClusterDir::ensure_dir(&dir.node_dir(&node.name))?;
     ClusterDir::ensure_dir(&dir.data_dir(&node.name))?;
     let path = dir.log_file(&node.name);
@@ -223,7 +223,12 @@ impl StartedNode {
     /// # Errors
     /// The node did not start, or its record was not saved. In the latter case the next `cluster up` adopts the
     /// process.
-    pub fn start(binary: &Path, node: &TopologyNode, dir: &ClusterDir, arguments: Vec<String>) -> Result<Self, Error> {
+    pub(crate) fn start(
+        binary: &Path,
+        node: &TopologyNode,
+        dir: &ClusterDir,
+        arguments: Vec<String>,
+    ) -> Result<Self, Error> {
         let log = dir.log_file(&node.name);
         let log_start = std::fs::metadata(&log).map_or(0, |metadata| metadata.len());
         let spawned = process::spawn(binary, &arguments, dir.root(), &log);
@@ -241,16 +246,11 @@ impl StartedNode {
         Ok(started)
     }
 
-    #[must_use]
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
     /// Checks that the daemon is still running.
     ///
     /// # Errors
     /// The daemon exited. The error holds the tail of its log.
-    pub fn check(&mut self) -> Result<(), Error> {
+    pub(crate) fn check(&mut self) -> Result<(), Error> {
         match self.child.try_wait() {
             Ok(None) => Ok(()),
             Ok(Some(status)) => {
@@ -296,7 +296,12 @@ fn read_tail_bytes(log: &Path, start: u64) -> std::io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// The process outlived the grace period, or could not be signalled.
-pub async fn stop(node: &str, record: &ProcessRecord, grace: Duration, waiting: impl Fn(&str)) -> Result<(), Error> {
+pub(crate) async fn stop(
+    node: &str,
+    record: &ProcessRecord,
+    grace: Duration,
+    waiting: impl Fn(&str),
+) -> Result<(), Error> {
     let failed = |source| Error::Signal { node: node.to_owned(), pid: record.pid, source };
     record.signal(Signal::SIGTERM).map_err(failed)?;
     // A process paused by SIGSTOP handles SIGTERM only after it resumes.
@@ -348,7 +353,7 @@ pub(crate) async fn stop_for_restart(
 ///
 /// # Errors
 /// The process could not be signalled, or is still running because it is blocked on a device.
-pub async fn kill(node: &str, record: &ProcessRecord, grace: Duration) -> Result<(), Error> {
+pub(crate) async fn kill(node: &str, record: &ProcessRecord, grace: Duration) -> Result<(), Error> {
     let failed = |source| Error::Signal { node: node.to_owned(), pid: record.pid, source };
     record.signal(Signal::SIGKILL).map_err(failed)?;
     if wait_for_exit(record, clock::monotonic_now() + grace, |_| {}).await {
@@ -360,7 +365,7 @@ pub async fn kill(node: &str, record: &ProcessRecord, grace: Duration) -> Result
 /// Sends SIGHUP so that running nodes reload their certificates and tokens, and returns their names. Skips nodes that
 /// are stopped or have no handler yet, since they read the files at startup.
 #[must_use]
-pub fn reload(dir: &ClusterDir, topology: &Topology) -> Vec<String> {
+pub(crate) fn reload(dir: &ClusterDir, topology: &Topology) -> Vec<String> {
     let mut signalled = Vec::new();
     for node in topology.nodes() {
         let Ok(Some(record)) = ProcessRecord::load(&dir.process_file(&node.name)) else { continue };

@@ -7,16 +7,16 @@
 //! listeners and `unauthenticated` probes ports, both for verification. `resume_guard` resumes paused nodes
 //! if kvctl dies during a drill.
 
-pub mod artifacts;
-pub mod bootstrap;
+pub(crate) mod artifacts;
+pub(crate) mod bootstrap;
 mod command_error;
 mod faults;
-pub mod launch;
-pub mod observe;
+pub(crate) mod launch;
+pub(crate) mod observe;
 pub mod ports;
 pub mod process;
 mod resume_guard;
-pub mod roll;
+pub(crate) mod roll;
 pub(in crate::provider) mod rollback;
-pub mod sockets;
-pub mod unauthenticated;
+pub(crate) mod sockets;
+pub(crate) mod unauthenticated;

@@ -28,12 +28,12 @@ const MAX_SECRET_BYTES: u64 = 64 * 1024;
 
 /// One client per node, each pinned to that node.
 #[derive(Clone)]
-pub struct NodeClients {
+pub(crate) struct NodeClients {
     nodes: BTreeMap<NodeName, Client>,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum ClientsError {
+pub(crate) enum ClientsError {
     /// A file is missing or cannot be read.
     #[error(transparent)]
     State(#[from] Error),
@@ -47,7 +47,7 @@ impl NodeClients {
     ///
     /// # Errors
     /// See [`ClientsError`].
-    pub fn new(dir: &ClusterDir, topology: &Topology) -> Result<Self, ClientsError> {
+    pub(crate) fn new(dir: &ClusterDir, topology: &Topology) -> Result<Self, ClientsError> {
         Self::with_timeout(dir, topology, REQUEST_TIMEOUT)
     }
 
@@ -55,7 +55,7 @@ impl NodeClients {
     ///
     /// # Errors
     /// See [`ClientsError`].
-    pub fn with_timeout(dir: &ClusterDir, topology: &Topology, timeout: Duration) -> Result<Self, ClientsError> {
+    pub(crate) fn with_timeout(dir: &ClusterDir, topology: &Topology, timeout: Duration) -> Result<Self, ClientsError> {
         let (ca_pem, token) = read_credentials(dir)?;
         let mut nodes = BTreeMap::new();
         for node in topology.nodes() {
@@ -68,7 +68,7 @@ impl NodeClients {
     ///
     /// # Errors
     /// See [`ClientsError`].
-    pub fn renew(&mut self, dir: &ClusterDir, node: &TopologyNode) -> Result<(), ClientsError> {
+    pub(crate) fn renew(&mut self, dir: &ClusterDir, node: &TopologyNode) -> Result<(), ClientsError> {
         let (ca_pem, token) = read_credentials(dir)?;
         self.nodes.insert(node.name.clone(), build_node_client(dir, node, &ca_pem, &token, REQUEST_TIMEOUT)?);
         Ok(())
@@ -76,20 +76,20 @@ impl NodeClients {
 
     /// The client of one node.
     #[must_use]
-    pub fn of(&self, node: &NodeName) -> Option<&Client> {
+    pub(crate) fn of(&self, node: &NodeName) -> Option<&Client> {
         self.nodes.get(node)
     }
 
     /// Returns the provider-independent [`ClusterNodes`] of a topology.
     #[must_use]
-    pub fn nodes(&self, topology: &Topology) -> ClusterNodes {
+    pub(crate) fn nodes(&self, topology: &Topology) -> ClusterNodes {
         let with_client =
             |node: &TopologyNode| Some((node.name.clone(), node.zone.clone(), self.of(&node.name)?.clone()));
         ClusterNodes::new(topology.nodes().iter().filter_map(with_client))
     }
 
     /// All nodes with their clients, by name.
-    pub fn all(&self) -> impl Iterator<Item = (&NodeName, &Client)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&NodeName, &Client)> {
         self.nodes.iter()
     }
 
@@ -131,7 +131,7 @@ fn build_node_client(
 ///
 /// # Errors
 /// A file cannot be read.
-pub fn read_credentials(dir: &ClusterDir) -> Result<(Vec<u8>, String), Error> {
+pub(crate) fn read_credentials(dir: &ClusterDir) -> Result<(Vec<u8>, String), Error> {
     let ca_pem = read_bounded(&secrets::ca_file(dir), MAX_SECRET_BYTES)?.unwrap_or_default();
     let token = read_bounded(&dir.admin_token_file(), MAX_SECRET_BYTES)?.unwrap_or_default();
     Ok((ca_pem, String::from_utf8_lossy(&token).trim().to_owned()))
@@ -139,13 +139,13 @@ pub fn read_credentials(dir: &ClusterDir) -> Result<(Vec<u8>, String), Error> {
 
 /// Returns a node's configured API endpoint.
 #[must_use]
-pub fn configured_endpoint(node: &TopologyNode) -> String {
+pub(crate) fn configured_endpoint(node: &TopologyNode) -> String {
     format!("https://{}", node.api)
 }
 
 /// Returns a node's current endpoint. A process that was started with another port keeps it until it restarts.
 #[must_use]
-pub fn current_endpoint(dir: &ClusterDir, node: &TopologyNode) -> String {
+pub(crate) fn current_endpoint(dir: &ClusterDir, node: &TopologyNode) -> String {
     let record = ProcessRecord::load(&dir.process_file(&node.name)).ok().flatten();
     let running = record.filter(|record| matches!(record.presence(), ProcessStatus::Runs { .. }));
     let listens = running.and_then(|record| launch::flag_value(&record.arguments, "--listen-api").map(str::to_owned));
@@ -175,7 +175,7 @@ fn effective_settings(arguments: &[String]) -> Result<LoadedSettings, String> {
 }
 
 /// Observes all nodes concurrently.
-pub async fn observe_nodes(
+pub(crate) async fn observe_nodes(
     dir: &ClusterDir,
     saved: &LocalClusterState,
     topology: &Topology,
@@ -239,7 +239,7 @@ fn describe_with_source(error: &Error) -> String {
 }
 
 /// Returns a node's health from its liveness and readiness probes.
-pub async fn probe_health(client: &Client) -> ProcessHealth {
+pub(crate) async fn probe_health(client: &Client) -> ProcessHealth {
     match client.livez().await {
         Err(_) => ProcessHealth::Silent,
         Ok(probe) if !probe.ok => ProcessHealth::Failing { why: failure_reason(&probe.text) },

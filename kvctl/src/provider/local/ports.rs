@@ -17,7 +17,7 @@ const MAX_PORT_STEPS: u16 = 20;
 
 /// An address that a node needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RequiredAddress {
+pub(crate) struct RequiredAddress {
     pub node: NodeName,
     /// The flag that sets this port, for example `api-port`.
     pub option: &'static str,
@@ -28,7 +28,7 @@ pub struct RequiredAddress {
 
 /// The socket that occupies a port.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PortHolder {
+pub(crate) struct PortHolder {
     pub listening: SocketAddr,
     /// The pid and name of the process, if it is visible.
     pub process: Option<(u32, String)>,
@@ -36,7 +36,7 @@ pub struct PortHolder {
 
 /// An address that a node cannot bind.
 #[derive(Debug)]
-pub struct PortConflict {
+pub(crate) struct PortConflict {
     pub desired: RequiredAddress,
     pub error: io::Error,
     pub holder: Option<PortHolder>,
@@ -62,7 +62,7 @@ impl fmt::Display for PortConflict {
 
 /// Returns a node's API, peer and gossip addresses.
 #[must_use]
-pub fn node_addresses(node: &TopologyNode) -> [RequiredAddress; 3] {
+pub(crate) fn node_addresses(node: &TopologyNode) -> [RequiredAddress; 3] {
     [
         RequiredAddress { node: node.name.clone(), option: "api-port", address: node.api, udp: false },
         RequiredAddress { node: node.name.clone(), option: "peer-port", address: node.peer, udp: false },
@@ -72,7 +72,7 @@ pub fn node_addresses(node: &TopologyNode) -> [RequiredAddress; 3] {
 
 /// Returns the addresses that cannot be bound now.
 #[must_use]
-pub fn find_conflicts(addresses: impl IntoIterator<Item = RequiredAddress>) -> Vec<PortConflict> {
+pub(crate) fn find_conflicts(addresses: impl IntoIterator<Item = RequiredAddress>) -> Vec<PortConflict> {
     let mut conflicts = Vec::new();
     for desired in addresses {
         let bound = if desired.udp {
@@ -92,7 +92,7 @@ pub fn find_conflicts(addresses: impl IntoIterator<Item = RequiredAddress>) -> V
 
 /// Suggests `(flag, port)` replacements for the conflicting ports: the first step of 1000 that is free on all nodes.
 #[must_use]
-pub fn suggest_ports(nodes: &[TopologyNode], taken: &[PortConflict]) -> Option<Vec<(&'static str, u16)>> {
+pub(crate) fn suggest_ports(nodes: &[TopologyNode], taken: &[PortConflict]) -> Option<Vec<(&'static str, u16)>> {
     let options: Vec<&str> = taken.iter().map(|conflict| conflict.desired.option).collect();
     (1..=MAX_PORT_STEPS).find_map(|step| try_port_offset(nodes, &options, step * 1000))
 }

@@ -27,7 +27,7 @@ const MAX_RECORD_BYTES: u64 = 256 * 1024;
 /// buffers is faulted in again, page by page.
 const KEEP_FREED_MEMORY: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "30000");
 /// The hidden command that detaches a daemon.
-pub const DETACH: &str = "__detach";
+pub(crate) const DETACH: &str = "__detach";
 
 /// Identifies a node's process unambiguously.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub struct ProcessRecord {
 
 /// The current state of a recorded process.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ProcessStatus {
+pub(crate) enum ProcessStatus {
     Runs {
         /// Time since the process started.
         age: Duration,
@@ -90,7 +90,7 @@ impl ProcessRecord {
 
     /// Returns the current state of the recorded process.
     #[must_use]
-    pub fn presence(&self) -> ProcessStatus {
+    pub(crate) fn presence(&self) -> ProcessStatus {
         let Some(stat) = proc_files::stat(self.pid) else { return ProcessStatus::Gone };
         if is_zombie(&stat) {
             return ProcessStatus::Gone;
@@ -107,7 +107,7 @@ impl ProcessRecord {
     ///
     /// # Errors
     /// The system refused the signal.
-    pub fn signal(&self, signal: Signal) -> Result<bool, nix::Error> {
+    pub(crate) fn signal(&self, signal: Signal) -> Result<bool, nix::Error> {
         if !matches!(self.presence(), ProcessStatus::Runs { .. }) {
             return Ok(false);
         }
@@ -122,20 +122,20 @@ impl ProcessRecord {
 
 /// Whether a process has a handler for a signal. Without one, most signals would terminate it.
 #[must_use]
-pub fn has_signal_handler(pid: u32, signal: Signal) -> bool {
+pub(crate) fn has_signal_handler(pid: u32, signal: Signal) -> bool {
     // Bit n - 1 stands for signal n (proc(5)).
     proc_files::stat(pid).is_some_and(|stat| stat.sigcatch >> (signal as i32 - 1) & 1 == 1)
 }
 
 /// The short name of a process.
 #[must_use]
-pub fn short_name(pid: u32) -> String {
+pub(crate) fn short_name(pid: u32) -> String {
     proc_files::stat(pid).map_or_else(|| "an unknown program".to_owned(), |stat| stat.comm)
 }
 
 /// The process of a node, recorded or not, if it runs.
 #[must_use]
-pub fn find_for_node(dir: &ClusterDir, node: &NodeName) -> Option<ProcessRecord> {
+pub(crate) fn find_for_node(dir: &ClusterDir, node: &NodeName) -> Option<ProcessRecord> {
     let recorded = ProcessRecord::load(&dir.process_file(node)).ok().flatten();
     let recorded = recorded.filter(|record| matches!(record.presence(), ProcessStatus::Runs { .. }));
     recorded.or_else(|| ProcessRecord::of_running(find_by_data_dir(&dir.data_dir(node))?))
@@ -159,7 +159,7 @@ fn is_detaching(arguments: &[String]) -> bool {
 /// Finds an unrecorded daemon by its `--data-dir`. This includes a process that is still detaching, which a killed
 /// kvctl may have just left behind.
 #[must_use]
-pub fn find_by_data_dir(data_dir: &Path) -> Option<u32> {
+pub(crate) fn find_by_data_dir(data_dir: &Path) -> Option<u32> {
     proc_files::pids().find(|pid| is_live_daemon_of(*pid, data_dir))
 }
 
@@ -201,7 +201,7 @@ fn boot_id() -> Option<String> {
 }
 
 /// Opens a private log file for appending.
-pub fn open_log(log: &Path) -> io::Result<File> {
+pub(crate) fn open_log(log: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(0o600).open(log)
 }
 
@@ -210,7 +210,7 @@ pub fn open_log(log: &Path) -> io::Result<File> {
 ///
 /// # Errors
 /// The log cannot be opened, or the process cannot be spawned. Nothing was started.
-pub fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io::Result<Child> {
+pub(crate) fn spawn(program: &Path, arguments: &[String], dir: &Path, log: &Path) -> io::Result<Child> {
     let log_path = std::path::absolute(log)?;
     let log_file = open_log(log)?;
 
@@ -247,7 +247,7 @@ pub(super) fn command_without_node_settings(program: &Path) -> Command {
 /// The child's half of [`spawn`]: starts a new session, closes inherited descriptors and executes the daemon. Returns
 /// only on failure.
 #[must_use]
-pub fn detach(program: &Path, arguments: &[std::ffi::OsString]) -> io::Error {
+pub(crate) fn detach(program: &Path, arguments: &[std::ffi::OsString]) -> io::Error {
     // Fails only for a process group leader, which a freshly spawned child is not.
     if let Err(error) = nix::unistd::setsid() {
         return error.into();

@@ -38,7 +38,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(25);
 
 /// The roll driver for a local cluster.
-pub struct LocalRollDriver {
+pub(crate) struct LocalRollDriver {
     dir: ClusterDir,
     topology: Topology,
     change: RollChange,
@@ -66,7 +66,7 @@ impl LocalRollDriver {
     ///
     /// # Errors
     /// The cluster's certificate or token cannot be used.
-    pub fn new(
+    pub(crate) fn new(
         dir: ClusterDir,
         saved: LocalClusterState,
         topology: Topology,

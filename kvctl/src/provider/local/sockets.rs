@@ -77,7 +77,7 @@ pub(super) fn find_conflicting_socket(address: SocketAddrV4, udp: bool) -> Optio
 ///
 /// # Errors
 /// A table cannot be read.
-pub fn list_bound_sockets(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<Vec<BoundSocket>> {
+pub(crate) fn list_bound_sockets(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<Vec<BoundSocket>> {
     let mut rows = Vec::new();
     for table in TABLES {
         match table.read_rows() {

@@ -34,7 +34,7 @@ const REQUEST: &[u8] = b"GET /livez HTTP/1.1\r\nHost: stranger\r\nConnection: cl
 const TLS_ALERT: u8 = 0x15;
 
 /// Runs every probe against every node.
-pub async fn probe_all_nodes(dir: &ClusterDir, topology: &Topology) -> Vec<PortProbeResult> {
+pub(crate) async fn probe_all_nodes(dir: &ClusterDir, topology: &Topology) -> Vec<PortProbeResult> {
     // If the clients or the connector cannot be built, only the probes that need them fail.
     let clients = NodeClients::new(dir, topology).ok();
     let connector = anonymous_connector(dir);

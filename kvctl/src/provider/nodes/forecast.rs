@@ -22,7 +22,7 @@ const WEIGHT: u32 = 100;
 
 /// The membership change to predict.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ForecastOptions {
+pub(crate) struct ForecastOptions {
     /// Names and zones of nodes to add, or of drained members to reactivate.
     pub add: Vec<(String, String)>,
     pub remove: Vec<String>,
@@ -32,7 +32,7 @@ pub struct ForecastOptions {
 ///
 /// # Errors
 /// The reason why the resulting ring is impossible.
-pub fn predict_ring_change(
+pub(crate) fn predict_ring_change(
     ring: &RingDocument,
     partitions: &PartitionsDocument,
     options: &ForecastOptions,

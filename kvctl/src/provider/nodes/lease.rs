@@ -19,7 +19,7 @@ const MAX_SPLIT_PAUSE: Duration = Duration::from_millis(500);
 
 /// One node's response to a lease request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LeaseVote {
+pub(crate) enum LeaseVote {
     /// The lease was granted or renewed.
     Granted,
     /// Another operator holds the lease.
@@ -59,7 +59,7 @@ pub(crate) async fn acquire(
 ///
 /// # Errors
 /// Another operator holds the lease, or too few nodes responded.
-pub async fn acquire_or_renew(
+pub(crate) async fn acquire_or_renew(
     duration: Duration,
     request: impl AsyncFn(u32) -> Vec<(NodeName, LeaseVote)>,
 ) -> Result<(), LeaseRefused> {

@@ -13,7 +13,7 @@ use crate::state::{ClusterDir, ClusterLock, Error, describe_lock_holder};
 
 /// Holds the directory lock and the lease once [`LeaseGuard::take`] succeeds.
 #[derive(Default)]
-pub struct LeaseGuard {
+pub(crate) struct LeaseGuard {
     lease_id: Mutex<String>,
     dir_lock: Mutex<Option<ClusterLock>>,
     is_locked_by_caller: bool,
@@ -27,13 +27,13 @@ impl LeaseGuard {
 
     /// Returns the id of the lease, which also identifies the operation.
     #[must_use]
-    pub fn operation(&self) -> String {
+    pub(crate) fn operation(&self) -> String {
         self.lease_id.lock().clone()
     }
 
     /// Whether the directory lock is held.
     #[must_use]
-    pub fn is_held(&self) -> bool {
+    pub(crate) fn is_held(&self) -> bool {
         self.is_locked_by_caller || self.dir_lock.lock().is_some()
     }
 
@@ -42,7 +42,7 @@ impl LeaseGuard {
     /// # Errors
     /// Another kvctl or operator holds the cluster, or too few nodes granted the lease. The lock is kept in the second
     /// case, because a start needs no majority, and after a failed renewal, because nodes may be restarting.
-    pub async fn take(
+    pub(crate) async fn take(
         &self,
         dir: &ClusterDir,
         nodes: &ClusterNodes,
@@ -62,7 +62,7 @@ impl LeaseGuard {
     }
 
     /// Releases the lease and the lock.
-    pub async fn release(&self, nodes: &ClusterNodes, lease: &OperatorLease) {
+    pub(crate) async fn release(&self, nodes: &ClusterNodes, lease: &OperatorLease) {
         nodes.release(lease).await;
         drop(self.dir_lock.lock().take());
     }

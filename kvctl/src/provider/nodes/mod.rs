@@ -5,12 +5,12 @@
 //! processes, machines or load balancers.
 
 pub(crate) mod credentials;
-pub mod forecast;
-pub mod lease;
-pub mod lease_guard;
+pub(crate) mod forecast;
+pub(crate) mod lease;
+pub(crate) mod lease_guard;
 pub mod metrics;
-pub mod probe;
-pub mod report;
+pub(crate) mod probe;
+pub(crate) mod report;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,25 +28,25 @@ use report::{NodeResponses, RoundTrip};
 
 /// A cluster's nodes, each with a client that is pinned to it.
 #[derive(Clone)]
-pub struct ClusterNodes {
+pub(crate) struct ClusterNodes {
     nodes: BTreeMap<NodeName, (ZoneName, Client)>,
 }
 
 impl ClusterNodes {
     /// Takes the nodes of the cluster's specification. Each client's timeout bounds its requests.
     #[must_use]
-    pub fn new(nodes: impl IntoIterator<Item = (NodeName, ZoneName, Client)>) -> Self {
+    pub(crate) fn new(nodes: impl IntoIterator<Item = (NodeName, ZoneName, Client)>) -> Self {
         Self { nodes: nodes.into_iter().map(|(name, zone, client)| (name, (zone, client))).collect() }
     }
 
     /// Returns the node names, sorted.
     #[must_use]
-    pub fn names(&self) -> Vec<NodeName> {
+    pub(crate) fn names(&self) -> Vec<NodeName> {
         self.nodes.keys().cloned().collect()
     }
 
     /// Observes all nodes concurrently.
-    pub async fn observe(&self) -> ClusterObservation {
+    pub(crate) async fn observe(&self) -> ClusterObservation {
         let observations = self.nodes.iter().map(|(name, (zone, client))| async move {
             let seen = match observe(client).await {
                 Ok(report) => NodeObservation::Answers(Box::new(report)),
@@ -96,7 +96,7 @@ impl ClusterNodes {
     ///
     /// # Errors
     /// The node did not confirm the request.
-    pub async fn set_draining(&self, node: &str, draining: bool) -> Result<(), ActionError> {
+    pub(crate) async fn set_draining(&self, node: &str, draining: bool) -> Result<(), ActionError> {
         let (_, client) = self.find(node)?;
         let response = client.set_draining(draining).await;
         response
@@ -105,7 +105,7 @@ impl ClusterNodes {
     }
 
     /// Whether a node responds, whatever its health.
-    pub async fn answers(&self, node: &NodeName) -> bool {
+    pub(crate) async fn answers(&self, node: &NodeName) -> bool {
         match self.nodes.get(node) {
             Some((_, client)) => client.livez().await.is_ok(),
             None => false,
@@ -116,12 +116,12 @@ impl ClusterNodes {
     ///
     /// # Errors
     /// Another operator holds the lease, or too few nodes responded.
-    pub async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<(), LeaseRefused> {
+    pub(crate) async fn lease(&self, lease: &OperatorLease, duration: Duration) -> Result<(), LeaseRefused> {
         lease::acquire(lease, duration, async |request| self.request_lease(request).await).await
     }
 
     /// Releases the lease. On an unreachable node it expires instead.
-    pub async fn release(&self, lease: &OperatorLease) {
+    pub(crate) async fn release(&self, lease: &OperatorLease) {
         self.request_lease(lease.request(0)).await;
     }
 
@@ -155,7 +155,7 @@ impl ClusterNodes {
     ///
     /// # Errors
     /// A node refused, did not respond, or read the wrong value.
-    pub async fn probe(&self, through: &[String]) -> Result<(), ActionError> {
+    pub(crate) async fn probe(&self, through: &[String]) -> Result<(), ActionError> {
         let found: Vec<_> = through.iter().map(|node| self.find(node)).collect::<Result<_, _>>()?;
         probe::write_and_read(&found).await.map_err(|failure| ActionError { reason: failure.to_string() })
     }

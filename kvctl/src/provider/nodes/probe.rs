@@ -33,7 +33,7 @@ pub enum QuorumProbeError {
 ///
 /// # Errors
 /// The first [`QuorumProbeError`].
-pub async fn write_and_read(nodes: &[(&NodeName, &Client)]) -> Result<(), QuorumProbeError> {
+pub(crate) async fn write_and_read(nodes: &[(&NodeName, &Client)]) -> Result<(), QuorumProbeError> {
     let written = try_join_all(nodes.iter().map(|(name, client)| write(name, client))).await?;
     let reads = nodes.iter().flat_map(|reader| written.iter().map(move |written| read(reader, written)));
     let outcome = try_join_all(reads).await.map(drop);

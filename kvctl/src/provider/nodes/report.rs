@@ -13,7 +13,7 @@ use crate::rolling::observation::{ClockOffset, ObservedPeer, ObservedRing, RollN
 
 /// One node's responses for a single observation.
 #[derive(Debug, Clone, Copy)]
-pub struct NodeResponses<'a> {
+pub(crate) struct NodeResponses<'a> {
     /// The response to `GET /v1/cluster`.
     pub cluster: &'a ClusterDocument,
     /// The response body of `GET /readyz?verbose`, whatever its status.
@@ -26,14 +26,14 @@ pub struct NodeResponses<'a> {
 
 /// The start and end of a request, in microseconds since 1970 by the observer's clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct RoundTrip {
+pub(crate) struct RoundTrip {
     pub sent: u64,
     pub answered: u64,
 }
 
 /// Builds a node's report on itself and its peers. The provider adds the load balancer's state.
 #[must_use]
-pub fn build_node_report(responses: &NodeResponses<'_>) -> RollNodeReport {
+pub(crate) fn build_node_report(responses: &NodeResponses<'_>) -> RollNodeReport {
     let cluster = responses.cluster;
     let this = &cluster.this_node;
     let own_entry = cluster.nodes.iter().find(|node| node.id == this.id);
@@ -82,7 +82,7 @@ fn to_observed_peer(node: &NodeDocument) -> ObservedPeer {
 
 /// Returns the display name of a state.
 #[must_use]
-pub fn state_name(state: NodeState) -> &'static str {
+pub(crate) fn state_name(state: NodeState) -> &'static str {
     match state {
         NodeState::Alive => "alive",
         NodeState::Suspect => "suspect",
@@ -94,7 +94,7 @@ pub fn state_name(state: NodeState) -> &'static str {
 
 /// Returns the failed checks of a verbose probe (`[-]ring failed: …`), or `None` if the node is ready.
 #[must_use]
-pub fn failed_readiness_checks(probe: &str) -> Option<String> {
+pub(crate) fn failed_readiness_checks(probe: &str) -> Option<String> {
     let text = probe.trim_end();
     let checks = text.lines().filter_map(|line| line.strip_prefix("[-]"));
     // The check `rebuild` fails while a rebuild runs, which must not read as if the rebuild had failed.
@@ -144,7 +144,7 @@ fn health_warning(metrics: &str, node: &str) -> Option<String> {
 /// Converts the response to `GET /v1/partitions`. Returns `None` before the ring is formed. The response does not
 /// show moving partitions, so the caller fills in their number.
 #[must_use]
-pub fn to_observed_ring(document: &PartitionsDocument) -> Option<ObservedRing> {
+pub(crate) fn to_observed_ring(document: &PartitionsDocument) -> Option<ObservedRing> {
     if document.epoch == 0 {
         return None;
     }
@@ -155,7 +155,7 @@ pub fn to_observed_ring(document: &PartitionsDocument) -> Option<ObservedRing> {
 
 /// Whether the disk is among the reasons that [`failed_readiness_checks`] returned.
 #[must_use]
-pub fn is_disk_full(reasons: &str) -> bool {
+pub(crate) fn is_disk_full(reasons: &str) -> bool {
     reasons.contains("disk failed: ")
 }
 

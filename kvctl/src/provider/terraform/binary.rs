@@ -14,7 +14,7 @@ use super::run;
 use crate::provider::external_tool::{self, MAX_VERSION_BYTES, is_at_least};
 
 /// The minimum version, needed for native S3 state locking and write-only arguments.
-pub const MIN_VERSION: &str = "1.11";
+pub(crate) const MIN_VERSION: &str = "1.11";
 const MIN_VERSION_PARTS: (u64, u64) = (1, 11);
 const NAME: &str = "terraform";
 const OPENTOFU_NAME: &str = "tofu";
@@ -35,7 +35,7 @@ const REMOVED_ENV_VARS: [&str; 10] = [
 
 /// A Terraform binary of a supported version.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TerraformBinary {
+pub(crate) struct TerraformBinary {
     path: PathBuf,
     version: String,
     profile: Option<String>,
@@ -52,7 +52,11 @@ impl TerraformBinary {
     ///
     /// # Errors
     /// The binary is missing, cannot be run, or is too old.
-    pub async fn find(named: Option<&Path>, search_path: &[PathBuf], profile: Option<&str>) -> Result<Self, Error> {
+    pub(crate) async fn find(
+        named: Option<&Path>,
+        search_path: &[PathBuf],
+        profile: Option<&str>,
+    ) -> Result<Self, Error> {
         let path = external_tool::locate(NAME, named, search_path)
             .or_else(|_| external_tool::locate(OPENTOFU_NAME, named, search_path))
             .map_err(|named| Error::NoProgram { named })?;
@@ -123,7 +127,7 @@ impl TerraformBinary {
 
     /// Returns the version, for example `1.11.4`.
     #[must_use]
-    pub fn version(&self) -> &str {
+    pub(crate) fn version(&self) -> &str {
         &self.version
     }
 

@@ -19,16 +19,16 @@ use infra::terraform::{ChangesError, Diagnostic, LockInfo};
 use crate::provider::external_tool::{IoError, search_location};
 use crate::state;
 
-pub use binary::{MIN_VERSION, TerraformBinary};
-pub use run::RunControl;
-pub use workspace::{PlanMode, TerraformPlanFile, TerraformWorkspace};
+pub(crate) use binary::{MIN_VERSION, TerraformBinary};
+pub(crate) use run::RunControl;
+pub(crate) use workspace::{PlanMode, TerraformPlanFile, TerraformWorkspace};
 
 /// Holds the plugin caches and the added checksums, inside the state directory. No cluster can have this name.
 const CACHES_DIR: &str = ".terraform-providers";
 
 /// A failure to find or run Terraform.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("Terraform was not found {}", search_location(named.as_deref()))]
     NoProgram {
         /// The path that the user gave; `None` if the search path was used.

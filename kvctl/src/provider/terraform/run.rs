@@ -21,7 +21,7 @@ const MAX_DIAGNOSTICS: usize = 50;
 const MAX_TEXT_LINES: usize = 40;
 
 /// The event sink and stop conditions of a run.
-pub struct RunControl<'a> {
+pub(crate) struct RunControl<'a> {
     pub sink: &'a mut dyn FnMut(&TerraformEvent),
     /// Returns true once the user has requested a stop.
     pub asked: &'a dyn Fn() -> bool,

@@ -43,7 +43,7 @@ const EXIT_CHANGES: i32 = 2;
 const MAX_OUTPUT_BYTES: u64 = 256 * 1024 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PlanMode {
+pub(crate) enum PlanMode {
     /// Create or update all resources to match the variables.
     Everything,
     /// Destroy all resources in the state.
@@ -52,7 +52,7 @@ pub enum PlanMode {
 
 /// A saved Terraform plan.
 #[derive(Debug, Clone)]
-pub struct TerraformPlanFile {
+pub(crate) struct TerraformPlanFile {
     /// The plan file. It is private, because a plan is as sensitive as the state.
     pub file: PathBuf,
     /// The output of `terraform show -json`.
@@ -62,7 +62,7 @@ pub struct TerraformPlanFile {
 
 /// A cluster's Terraform working directory.
 #[derive(Debug, Clone)]
-pub struct TerraformWorkspace {
+pub(crate) struct TerraformWorkspace {
     dir: PathBuf,
     binary: TerraformBinary,
 }
@@ -72,7 +72,7 @@ impl TerraformWorkspace {
     ///
     /// # Errors
     /// The directory cannot be written.
-    pub fn prepare(
+    pub(crate) fn prepare(
         dir: &Path,
         binary: TerraformBinary,
         backend: &StateBackend,
@@ -92,12 +92,12 @@ impl TerraformWorkspace {
     }
 
     #[must_use]
-    pub fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         &self.dir
     }
 
     #[must_use]
-    pub const fn program(&self) -> &TerraformBinary {
+    pub(crate) const fn program(&self) -> &TerraformBinary {
         &self.binary
     }
 
@@ -105,7 +105,7 @@ impl TerraformWorkspace {
     ///
     /// # Errors
     /// The directory cannot be written.
-    pub fn write_variables(&self, variables: &Value) -> Result<(), Error> {
+    pub(crate) fn write_variables(&self, variables: &Value) -> Result<(), Error> {
         Ok(write_if_changed(&self.dir.join(VARIABLES), &format!("{variables:#}\n"))?)
     }
 
@@ -145,7 +145,7 @@ impl TerraformWorkspace {
     ///
     /// # Errors
     /// The directory cannot be written.
-    pub fn stand_in(&self) -> Result<PathBuf, Error> {
+    pub(crate) fn stand_in(&self) -> Result<PathBuf, Error> {
         let path = self.dir.join(PLACEHOLDER_FILE);
         write_if_changed(&path, "not on this machine\n")?;
         Ok(path)
@@ -155,7 +155,7 @@ impl TerraformWorkspace {
     ///
     /// # Errors
     /// The directory cannot be written.
-    pub fn write_imports(&self, imports: &[(String, String)]) -> Result<(), Error> {
+    pub(crate) fn write_imports(&self, imports: &[(String, String)]) -> Result<(), Error> {
         let path = self.dir.join(IMPORTS);
         if imports.is_empty() {
             return Ok(remove(&path)?);
@@ -172,7 +172,7 @@ impl TerraformWorkspace {
     ///
     /// # Errors
     /// The provider cannot be installed, or the backend is unreachable.
-    pub async fn init(&self, remote: bool, control: &mut RunControl<'_>) -> Result<(), Error> {
+    pub(crate) async fn init(&self, remote: bool, control: &mut RunControl<'_>) -> Result<(), Error> {
         let local = self.dir.join(LOCAL_BACKEND);
         let mut arguments = vec!["init", "-json", "-input=false", "-reconfigure"];
         if remote {
@@ -216,7 +216,7 @@ impl TerraformWorkspace {
     ///
     /// # Errors
     /// The variables are invalid, the state is locked, or AWS does not respond.
-    pub async fn plan(&self, mode: PlanMode, control: &mut RunControl<'_>) -> Result<TerraformPlanFile, Error> {
+    pub(crate) async fn plan(&self, mode: PlanMode, control: &mut RunControl<'_>) -> Result<TerraformPlanFile, Error> {
         self.plan_replacing(mode, &[], control).await
     }
 
@@ -224,7 +224,7 @@ impl TerraformWorkspace {
     ///
     /// # Errors
     /// See [`TerraformWorkspace::plan`].
-    pub async fn plan_replacing(
+    pub(crate) async fn plan_replacing(
         &self,
         mode: PlanMode,
         replaced: &[String],
@@ -275,7 +275,7 @@ impl TerraformWorkspace {
     ///
     /// # Errors
     /// The file is not a plan, or belongs to another configuration.
-    pub async fn show(&self, plan: &Path) -> Result<TerraformPlanFile, Error> {
+    pub(crate) async fn show(&self, plan: &Path) -> Result<TerraformPlanFile, Error> {
         let file = plan.to_str().ok_or_else(|| Error::Unreadable {
             command: "show",
             reason: "the plan's path is not valid UTF-8".to_owned(),
@@ -290,27 +290,18 @@ impl TerraformWorkspace {
     /// # Errors
     /// The plan is stale, the state is locked, a resource failed, or the run was interrupted. Completed changes stay in
     /// the state.
-    pub async fn apply(&self, plan: &Path, control: &mut RunControl<'_>) -> Result<(), Error> {
+    pub(crate) async fn apply(&self, plan: &Path, control: &mut RunControl<'_>) -> Result<(), Error> {
         let file = plan.to_string_lossy();
         self.run_with_events("apply", &["apply", "-json", "-input=false", &file], &[EXIT_SUCCESS], control)
             .await
             .map(drop)
     }
 
-    /// Imports an existing resource into the state.
-    ///
-    /// # Errors
-    /// There is no such address or resource, or the state is locked.
-    pub async fn import(&self, address: &str, id: &str, control: &mut RunControl<'_>) -> Result<(), Error> {
-        let arguments = ["import", "-input=false", "-no-color", address, id];
-        self.run_with_events("import", &arguments, &[EXIT_SUCCESS], control).await.map(drop)
-    }
-
     /// Removes resources from the state without destroying them.
     ///
     /// # Errors
     /// The state has none of the addresses, or is locked.
-    pub async fn state_rm(&self, addresses: &[String], control: &mut RunControl<'_>) -> Result<(), Error> {
+    pub(crate) async fn state_rm(&self, addresses: &[String], control: &mut RunControl<'_>) -> Result<(), Error> {
         let mut arguments = vec!["state", "rm"];
         arguments.extend(addresses.iter().map(String::as_str));
         self.run_with_events("state rm", &arguments, &[EXIT_SUCCESS], control).await.map(drop)
@@ -325,7 +316,7 @@ impl TerraformWorkspace {
     ///
     /// # Errors
     /// The state cannot be read.
-    pub async fn state_list(&self) -> Result<Vec<String>, Error> {
+    pub(crate) async fn state_list(&self) -> Result<Vec<String>, Error> {
         match self.capture("state list", &["state", "list"]).await {
             Ok(text) => Ok(text.lines().map(str::to_owned).collect()),
             // There is no state before the first apply.
@@ -338,20 +329,11 @@ impl TerraformWorkspace {
         }
     }
 
-    /// The outputs, by name: each an object with `value`.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    pub async fn output(&self) -> Result<Value, Error> {
-        let text = self.capture("output", &["output", "-json"]).await?;
-        serde_json::from_str(&text).map_err(|error| Error::Unreadable { command: "output", reason: error.to_string() })
-    }
-
     /// Releases a state lock that another run holds.
     ///
     /// # Errors
     /// No such lock is held.
-    pub async fn force_unlock(&self, id: &str, control: &mut RunControl<'_>) -> Result<(), Error> {
+    pub(crate) async fn force_unlock(&self, id: &str, control: &mut RunControl<'_>) -> Result<(), Error> {
         self.run_with_events("force-unlock", &["force-unlock", "-force", id], &[EXIT_SUCCESS], control).await.map(drop)
     }
 

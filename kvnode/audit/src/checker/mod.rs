@@ -88,7 +88,7 @@ pub struct Violation {
 }
 
 /// The maximum number of context operations shown with a violation: about one screen.
-pub const MAX_CONTEXT: usize = 40;
+pub(crate) const MAX_CONTEXT: usize = 40;
 
 impl std::fmt::Display for Violation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

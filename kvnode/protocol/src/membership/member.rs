@@ -17,7 +17,7 @@ pub struct Incarnation(u64);
 
 impl Incarnation {
     /// The highest accepted incarnation (2^56): far above any clock value, and far from overflow.
-    pub const MAX: Self = Self(1 << 56);
+    pub(crate) const MAX: Self = Self(1 << 56);
 
     /// Returns `None` above [`Incarnation::MAX`], so that a corrupt number cannot permanently prevent refutation.
     #[must_use]
@@ -31,7 +31,7 @@ impl Incarnation {
     }
     /// Returns the next incarnation, saturating at the maximum.
     #[must_use]
-    pub fn next(self) -> Self {
+    pub(crate) fn next(self) -> Self {
         Self(self.0 + 1).min(Self::MAX)
     }
     #[must_use]
@@ -56,7 +56,7 @@ pub struct Release(Arc<str>);
 pub struct ReleaseError;
 
 impl Release {
-    pub const MAX_BYTES: usize = 32;
+    pub(crate) const MAX_BYTES: usize = 32;
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

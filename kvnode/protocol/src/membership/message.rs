@@ -83,7 +83,7 @@ pub struct Accusation {
 impl MemberUpdate {
     /// Returns the member that this update is about.
     #[must_use]
-    pub fn subject(&self) -> NodeId {
+    pub(crate) fn subject(&self) -> NodeId {
         match self {
             Self::Alive(member) => member.id,
             Self::Suspect(accusation) | Self::Dead(accusation) => accusation.subject,
@@ -93,7 +93,7 @@ impl MemberUpdate {
 
     /// Returns the key by which updates are ranked: incarnation, then state.
     #[must_use]
-    pub fn precedence(&self) -> (Incarnation, State) {
+    pub(crate) fn precedence(&self) -> (Incarnation, State) {
         match self {
             Self::Alive(member) => (member.incarnation, State::Alive),
             Self::Suspect(accusation) => (accusation.incarnation, State::Suspect),
@@ -105,7 +105,7 @@ impl MemberUpdate {
     /// Returns whether this update supersedes `old`. Suspicions from different accusers confirm each other, so both are
     /// kept.
     #[must_use]
-    pub fn replaces(&self, old: &Self) -> bool {
+    pub(crate) fn replaces(&self, old: &Self) -> bool {
         if self.subject() != old.subject() || self.precedence() < old.precedence() {
             return false;
         }

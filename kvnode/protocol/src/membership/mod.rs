@@ -55,7 +55,7 @@ impl MonotonicTime {
     }
     /// Returns the time elapsed since `earlier`, saturating at zero.
     #[must_use]
-    pub fn since(self, earlier: Self) -> Duration {
+    pub(crate) fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 }
@@ -73,7 +73,7 @@ pub struct ContactAddress(Arc<str>);
 
 impl ContactAddress {
     /// Longest accepted text in bytes: a DNS name of 253, a colon, five digits, and brackets.
-    pub const MAX_BYTES: usize = 261;
+    pub(crate) const MAX_BYTES: usize = 261;
 
     /// Wraps `host:port` without resolving it. Returns `None` if it is empty, too long or has no colon.
     #[must_use]

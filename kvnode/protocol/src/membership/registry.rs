@@ -12,7 +12,7 @@ use super::duplicate_id::{OtherProcess, ProcessIdentity, ProcessLiveness};
 use crate::id::NodeId;
 
 /// Maximum number of ids tracked, equal to gossip's upper limit. Beyond it, an id without connections is evicted.
-pub const MAX_NODES: usize = 4096;
+pub(crate) const MAX_NODES: usize = 4096;
 /// Maximum number of processes per id. More than two at once require several copies of one data directory.
 pub const MAX_PROCESSES: usize = 4;
 /// A ping that arrives this soon after a new process's handshake may have been sent by its predecessor before it

@@ -18,7 +18,7 @@ use super::history::{self, UpdateHistory};
 pub const RETAINED_OUTCOMES: usize = 8;
 /// Maximum number of older, [pinned](Proposal::pinning_last) writes that a proposal retains in addition. All its
 /// results then take about 5 KB.
-pub const MAX_PINNED_OUTCOMES: usize = 64;
+pub(crate) const MAX_PINNED_OUTCOMES: usize = 64;
 
 /// A Paxos ballot, which orders proposals. A proposer never reuses one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -82,7 +82,7 @@ impl Proposal {
     /// Returns the next proposal, which only refuses operation `id` permanently. The current record must be on a
     /// quorum.
     #[must_use]
-    pub fn refusing(&self, id: OperationId, stamp: Stamp, found_value: bool, remembered: usize) -> Self {
+    pub(crate) fn refusing(&self, id: OperationId, stamp: Stamp, found_value: bool, remembered: usize) -> Self {
         let decided = self.with_outcome(RecordedOutcome { id, took_place: false, stamp, found_value }, remembered);
         Self { stamp: self.stamp, record: None, count: self.count + 1, decided }
     }
@@ -92,7 +92,7 @@ impl Proposal {
     /// The write is listed twice, because the format that release 0.2.0 reads has no room for a flag. Eviction removes
     /// one entry, and the other stays until [`MAX_PINNED_OUTCOMES`] later ones have joined it.
     #[must_use]
-    pub fn pinning_last(mut self) -> Self {
+    pub(crate) fn pinning_last(mut self) -> Self {
         self.decided.extend(self.decided.last().copied());
         self
     }
@@ -137,7 +137,7 @@ impl Proposal {
 
     /// Whether this proposal still lists the outcome of every write with this stamp or a later one.
     #[must_use]
-    pub fn remembers_from(&self, stamp: Stamp) -> bool {
+    pub(crate) fn remembers_from(&self, stamp: Stamp) -> bool {
         let took_place = true;
         let writes = || outcome_indexes(&self.decided, took_place);
         let refusals = outcome_indexes(&self.decided, !took_place);
@@ -226,13 +226,6 @@ impl Acceptor {
         if ballot_of(&other.accepted) > ballot_of(&self.accepted) {
             self.accepted = other.accepted;
         }
-    }
-
-    /// Whether this state, copied from another replica, omits a record newer than the local `durable` one. The record
-    /// was then written there after the records were copied, and must be fetched before the votes are merged.
-    #[must_use]
-    pub fn lacks_record(&self, durable: Version) -> bool {
-        self.accepted.as_ref().is_some_and(|it| it.proposal.record.is_none() && it.proposal.stamp > durable.stamp)
     }
 
     /// Whether a conditional write on top of this record may be half finished: it was accepted here and is not written,

@@ -48,7 +48,7 @@ impl GcHorizon {
 
     /// Returns the base stamp for a conditional write that finds no live value. `dead` is the stamp that it found.
     #[must_use]
-    pub fn base_of(self, dead: Stamp) -> Stamp {
+    pub(crate) fn base_of(self, dead: Stamp) -> Stamp {
         match self.in_force {
             0 => dead,
             time => dead.max(Stamp { time, writer: u64::MAX, rmw: 0 }),
@@ -62,15 +62,5 @@ impl GcHorizon {
     pub fn may_collect(self, version: Version, is_agreed: bool) -> bool {
         let is_below = self.in_force > 0 && version.stamp.time <= self.in_force;
         is_below && !version.is_value && (version.stamp.rmw == 0 || is_agreed)
-    }
-}
-
-impl GcHorizon {
-    pub fn below_new(self) -> Stamp {
-        self.new_stamp_lower_bound()
-    }
-
-    pub fn forgets(self, version: Version, is_agreed: bool) -> bool {
-        self.may_collect(version, is_agreed)
     }
 }

@@ -24,7 +24,7 @@ use super::update::{UpdateId, UpdateResult, UpdateStatus};
 /// How long a retry is recognized: twice the longest request timeout.
 pub const RETRY_WINDOW_SECONDS: u32 = 60;
 /// Maximum number of entries. With the outcomes of conditional writes, they fit a proposal's limit of 255 items.
-pub const MAX_HISTORY_ENTRIES: usize = 72;
+pub(crate) const MAX_HISTORY_ENTRIES: usize = 72;
 /// Number of entries that are retained regardless of age.
 const MIN_HISTORY_ENTRIES: usize = 16;
 /// The granularity of eviction times, which lengthens the window by as much.

@@ -140,7 +140,7 @@ enum ReplicaStatus {
 
 /// The status of all replicas of an operation.
 #[derive(Debug, Clone)]
-pub struct QuorumTracker {
+pub(crate) struct QuorumTracker {
     count: usize,
     preference: [ReplicaIndex; MAX_PARTICIPANTS],
     statuses: [ReplicaStatus; MAX_PARTICIPANTS],
@@ -151,7 +151,7 @@ pub struct QuorumTracker {
 impl QuorumTracker {
     /// Creates a tracker with all replicas idle.
     #[must_use]
-    pub fn new<'a>(asked: impl Into<Participants<'a>>) -> Self {
+    pub(crate) fn new<'a>(asked: impl Into<Participants<'a>>) -> Self {
         let Participants { preference, moving } = asked.into();
         let mut order = [ReplicaIndex(0); MAX_PARTICIPANTS];
         let count = preference.len().min(MAX_PARTICIPANTS);
@@ -160,37 +160,37 @@ impl QuorumTracker {
     }
 
     /// Clears all replies and failures for a new round.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.statuses = [ReplicaStatus::Idle; MAX_PARTICIPANTS];
         self.last_refusal = None;
     }
 
     /// Stops waiting for outstanding replies. Those replicas may be asked again.
-    pub fn stop_waiting(&mut self) {
+    pub(crate) fn stop_waiting(&mut self) {
         for status in self.statuses.iter_mut().filter(|status| **status == ReplicaStatus::Asked) {
             *status = ReplicaStatus::Idle;
         }
     }
 
     /// Marks the most preferred idle replica as asked, and returns it.
-    pub fn ask_next(&mut self) -> Option<ReplicaIndex> {
+    pub(crate) fn ask_next(&mut self) -> Option<ReplicaIndex> {
         let next = self.preferred().find(|replica| self.statuses[replica.index()] == ReplicaStatus::Idle)?;
         self.statuses[next.index()] = ReplicaStatus::Asked;
         Some(next)
     }
 
     /// Marks a replica as asked, regardless of its status.
-    pub fn ask(&mut self, replica: ReplicaIndex) {
+    pub(crate) fn ask(&mut self, replica: ReplicaIndex) {
         self.statuses[replica.index()] = ReplicaStatus::Asked;
     }
 
     /// Records that a replica reported or stored `stamp`.
-    pub fn answered(&mut self, replica: ReplicaIndex, stamp: Stamp) {
+    pub(crate) fn answered(&mut self, replica: ReplicaIndex, stamp: Stamp) {
         self.statuses[replica.index()] = ReplicaStatus::Answered(stamp);
     }
 
     /// Marks an awaited replica as failed, remembering why it refused if it did.
-    pub fn failed(&mut self, replica: ReplicaIndex, refusal: Option<ReplicaRefusal>) {
+    pub(crate) fn failed(&mut self, replica: ReplicaIndex, refusal: Option<ReplicaRefusal>) {
         if self.is_awaited(replica) {
             self.statuses[replica.index()] = ReplicaStatus::Failed;
             self.last_refusal = refusal.or(self.last_refusal);
@@ -199,7 +199,7 @@ impl QuorumTracker {
 
     /// Whether a reply from this replica is outstanding.
     #[must_use]
-    pub fn is_awaited(&self, replica: ReplicaIndex) -> bool {
+    pub(crate) fn is_awaited(&self, replica: ReplicaIndex) -> bool {
         self.statuses[replica.index()] == ReplicaStatus::Asked
     }
 
@@ -214,13 +214,13 @@ impl QuorumTracker {
 
     /// Counts the replicas that replied in this round.
     #[must_use]
-    pub fn answers(&self) -> usize {
+    pub(crate) fn answers(&self) -> usize {
         self.count_matching(|status| matches!(status, ReplicaStatus::Answered(_)))
     }
 
     /// Counts the replicas that reported `stamp` or a higher one.
     #[must_use]
-    pub fn holding(&self, stamp: Stamp) -> usize {
+    pub(crate) fn holding(&self, stamp: Stamp) -> usize {
         self.count_matching(|status| matches!(status, ReplicaStatus::Answered(found) if found >= stamp))
     }
 
@@ -231,31 +231,31 @@ impl QuorumTracker {
 
     /// Counts the replicas that have replied or have a request outstanding.
     #[must_use]
-    pub fn asked(&self) -> usize {
+    pub(crate) fn asked(&self) -> usize {
         self.count_matching(|status| matches!(status, ReplicaStatus::Asked | ReplicaStatus::Answered(_)))
     }
 
     /// Counts the outstanding replies.
     #[must_use]
-    pub fn awaited(&self) -> usize {
+    pub(crate) fn awaited(&self) -> usize {
         self.preferred().filter(|replica| self.is_awaited(*replica)).count()
     }
 
     /// Counts the replicas that have not failed.
     #[must_use]
-    pub fn usable(&self) -> usize {
+    pub(crate) fn usable(&self) -> usize {
         self.count_matching(|status| status != ReplicaStatus::Failed)
     }
 
     /// Returns the highest reported stamp, or zero.
     #[must_use]
-    pub fn highest(&self) -> Stamp {
+    pub(crate) fn highest(&self) -> Stamp {
         self.preferred().filter_map(|replica| self.stamp_of(replica)).max().unwrap_or(Stamp::ZERO)
     }
 
     /// Returns the stamp that a replica reported.
     #[must_use]
-    pub fn stamp_of(&self, replica: ReplicaIndex) -> Option<Stamp> {
+    pub(crate) fn stamp_of(&self, replica: ReplicaIndex) -> Option<Stamp> {
         match self.statuses[replica.index()] {
             ReplicaStatus::Answered(stamp) => Some(stamp),
             _ => None,
@@ -263,25 +263,25 @@ impl QuorumTracker {
     }
 
     /// Returns all replicas in order of preference.
-    pub fn preferred(&self) -> impl Iterator<Item = ReplicaIndex> + use<> {
+    pub(crate) fn preferred(&self) -> impl Iterator<Item = ReplicaIndex> + use<> {
         self.preference.into_iter().take(self.count)
     }
 
     /// Returns the replicas that failed in this round.
-    pub fn failures(&self) -> impl Iterator<Item = ReplicaIndex> + '_ {
+    pub(crate) fn failures(&self) -> impl Iterator<Item = ReplicaIndex> + '_ {
         self.preferred().filter(|replica| self.statuses[replica.index()] == ReplicaStatus::Failed)
     }
 
     /// Builds the failure for too few available replicas.
     #[must_use]
-    pub fn too_few(&self, required: usize, may_be_applied: bool) -> QuorumFailure {
+    pub(crate) fn too_few(&self, required: usize, may_be_applied: bool) -> QuorumFailure {
         let kind = self.last_refusal.map_or(QuorumFailureKind::Unreachable, QuorumFailureKind::Refused);
         QuorumFailure { kind, may_be_applied, required, received: self.answers() }
     }
 
     /// Builds the failure for a timeout.
     #[must_use]
-    pub fn too_late(&self, required: usize, may_be_applied: bool) -> QuorumFailure {
+    pub(crate) fn too_late(&self, required: usize, may_be_applied: bool) -> QuorumFailure {
         QuorumFailure { kind: QuorumFailureKind::Deadline, may_be_applied, required, received: self.answers() }
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _};
 
-pub use self::dropped::DroppedResults;
+pub(crate) use self::dropped::DroppedResults;
 use self::dropped::DroppedSlots;
 use super::acceptor::Proposal;
 use super::history::{EvictedResults, HistoryEntry, UpdateHistory, lineage_of};
@@ -77,7 +77,7 @@ impl CachedResults {
 
     /// Whether every serial in `(from, to]` is covered.
     #[must_use]
-    pub fn covers(&self, range: (u64, u64)) -> bool {
+    pub(crate) fn covers(&self, range: (u64, u64)) -> bool {
         ranges_cover(&self.covered, range)
     }
 

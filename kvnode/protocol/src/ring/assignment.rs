@@ -35,32 +35,32 @@ impl AssignmentTable {
 
     /// Returns the replication factor.
     #[must_use]
-    pub fn replicas(&self) -> usize {
+    pub(crate) fn replicas(&self) -> usize {
         self.replicas
     }
 
     /// Number of partitions.
     #[must_use]
-    pub fn partitions(&self) -> usize {
+    pub(crate) fn partitions(&self) -> usize {
         self.cells.len() / self.replicas
     }
 
     /// Node indexes of one partition, preferred coordinator first; empty if there is no such partition.
     #[must_use]
-    pub fn row(&self, partition: PartitionId) -> &[u16] {
+    pub(crate) fn row(&self, partition: PartitionId) -> &[u16] {
         let start = usize::from(partition.0) * self.replicas;
         self.cells.get(start..start + self.replicas).unwrap_or_default()
     }
 
     /// Returns each partition's row of replicas, in partition order.
-    pub fn rows(&self) -> impl ExactSizeIterator<Item = &[u16]> {
+    pub(crate) fn rows(&self) -> impl ExactSizeIterator<Item = &[u16]> {
         self.cells.chunks_exact(self.replicas)
     }
 }
 
 /// The current assignment, from which movement is minimized.
 #[derive(Debug, Clone, Copy)]
-pub struct PreviousAssignment<'a> {
+pub(crate) struct PreviousAssignment<'a> {
     /// The node list that the table's indexes refer to.
     pub nodes: &'a [RingNode],
     pub table: &'a AssignmentTable,
@@ -97,7 +97,7 @@ impl From<UnmatchedRow> for Error {
 }
 
 /// Computes the table. Deterministic: equal arguments give equal tables, on every node and release.
-pub fn assign(
+pub(crate) fn assign(
     nodes: &[RingNode],
     replicas: usize,
     partitions: u16,

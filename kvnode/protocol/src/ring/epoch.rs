@@ -26,20 +26,21 @@ mod tests;
 mod voters;
 
 pub(super) use change::find_underreplicated_partition;
-pub use change::{EpochChange, Rebalance, Rebuild, ReplicaMove, min_voting_replicas};
-pub use check::{EpochError, EpochProblem};
+pub use change::min_voting_replicas;
+pub(crate) use change::{EpochChange, Rebalance, Rebuild, ReplicaMove};
+pub(crate) use check::EpochError;
 pub(super) use voters::choose as choose_voters;
 
 /// Maximum nodes in a ring. Keeps an epoch under 1 MiB and cluster views readable.
-pub const MAX_NODES: usize = 1024;
+pub(crate) const MAX_NODES: usize = 1024;
 /// Maximum replication factor, set by the register state machines.
 pub const MAX_REPLICAS: usize = register::replicas::MAX_REPLICAS;
 /// Maximum number of voters. Every ring change waits for a majority of them.
 pub const MAX_VOTERS: usize = 7;
 /// Largest weight: leaves room for gigabytes or cores as the unit, and sums never overflow.
-pub const MAX_WEIGHT: u32 = 1_000_000;
+pub(crate) const MAX_WEIGHT: u32 = 1_000_000;
 /// Longest encoded epoch in bytes: [`MAX_NODES`] with the longest names and addresses, 32768 partitions, 7 replicas.
-pub const MAX_ENCODED_BYTES: usize = 2 * 1024 * 1024;
+pub(crate) const MAX_ENCODED_BYTES: usize = 2 * 1024 * 1024;
 
 /// SHA-256 of an epoch's canonical bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -47,7 +48,7 @@ pub struct EpochHash(pub [u8; 32]);
 
 impl EpochHash {
     /// The placeholder parent hash of a cluster's first epoch.
-    pub const NONE: Self = Self([0; 32]);
+    pub(crate) const NONE: Self = Self([0; 32]);
 }
 
 impl fmt::Display for EpochHash {
@@ -76,7 +77,7 @@ pub struct AddressError {
 
 impl NodeAddress {
     /// Longest address in bytes: the longest DNS name is 253, and it must fit a length byte with its port.
-    pub const MAX_BYTES: usize = 255;
+    pub(crate) const MAX_BYTES: usize = 255;
 
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -294,14 +295,8 @@ impl RingEpoch {
 
     /// Returns the nodes that decide the next epoch, sorted by id.
     #[must_use]
-    pub fn voters(&self) -> &[NodeId] {
+    pub(crate) fn voters(&self) -> &[NodeId] {
         &self.draft.voters
-    }
-
-    /// Returns the partition assignment.
-    #[must_use]
-    pub fn table(&self) -> &AssignmentTable {
-        &self.draft.table
     }
 
     #[must_use]
@@ -342,7 +337,8 @@ impl RingEpoch {
 
     /// Returns the ring's distinct zones in ascending order.
     #[must_use]
-    pub fn zones(&self) -> Vec<&ZoneName> {
+    #[cfg(test)]
+    pub(crate) fn zones(&self) -> Vec<&ZoneName> {
         let mut zones: Vec<&ZoneName> = self.draft.nodes.iter().map(|node| &node.zone).collect();
         zones.sort_unstable();
         zones.dedup();

@@ -11,8 +11,8 @@
 use std::sync::Arc;
 
 use super::epoch::RingEpoch;
-pub use super::paxos::codec::MAX_MESSAGE_BYTES;
-pub use super::paxos::{AcceptedEpoch, Ballot};
+pub(crate) use super::paxos::AcceptedEpoch;
+pub use super::paxos::Ballot;
 
 mod acceptor;
 mod codec;
@@ -22,12 +22,12 @@ mod proposer;
 #[cfg(test)]
 mod tests;
 
-pub use acceptor::{Decision, FirstEpochAcceptor};
+pub use acceptor::FirstEpochAcceptor;
 pub use proposer::{FirstEpochFailure, FirstEpochProposer, FirstEpochStep};
 
 /// Maximum attempts per proposer, counting rejected ballots and timeouts. At one second each, the operator's wait stays
 /// reasonable.
-pub const MAX_ATTEMPTS: u32 = 10;
+pub(crate) const MAX_ATTEMPTS: u32 = 10;
 
 /// Acceptor state that must survive restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]

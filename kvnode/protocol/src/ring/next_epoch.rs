@@ -10,7 +10,8 @@
 use std::sync::Arc;
 
 use super::epoch::RingEpoch;
-pub use super::paxos::{AcceptedEpoch, Ballot};
+pub(crate) use super::paxos::AcceptedEpoch;
+pub use super::paxos::Ballot;
 use crate::id::EpochNumber;
 
 mod acceptor;
@@ -21,11 +22,11 @@ mod proposer;
 #[cfg(test)]
 mod tests;
 
-pub use acceptor::{Decision, NextEpochAcceptor};
-pub use proposer::{NextEpochFailure, NextEpochProposer, NextEpochStep};
+pub use acceptor::NextEpochAcceptor;
+pub use proposer::{NextEpochProposer, NextEpochStep};
 
 /// Maximum attempts per proposer. A few are enough, because callers soon retry the change.
-pub const MAX_ATTEMPTS: u32 = 5;
+pub(crate) const MAX_ATTEMPTS: u32 = 5;
 
 /// Acceptor state that must survive restarts until the node adopts epoch `deciding`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +42,7 @@ pub struct NextEpochAcceptorState {
 impl NextEpochAcceptorState {
     /// Returns the initial state for this epoch number.
     #[must_use]
-    pub const fn new(deciding: EpochNumber) -> Self {
+    pub(crate) const fn new(deciding: EpochNumber) -> Self {
         Self { deciding, promised: Ballot::ZERO, accepted: None }
     }
 }

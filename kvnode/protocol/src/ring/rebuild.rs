@@ -111,7 +111,8 @@ impl RebuildProgress {
 
     /// How many partitions are merged.
     #[must_use]
-    pub fn count(&self) -> u32 {
+    #[cfg(test)]
+    pub(crate) fn count(&self) -> u32 {
         self.merged.iter().map(|byte| byte.count_ones()).sum()
     }
 

@@ -145,7 +145,7 @@ pub fn finish(ring: &RingEpoch, node: NodeId, author: EpochAuthor) -> Result<Rin
 
 /// Returns whether `next` results from applying [`replace`], [`finish`], [`rebalance`] or [`tombstone_gc`] to `ring`.
 #[must_use]
-pub fn is_valid_successor(ring: &RingEpoch, next: &RingEpoch) -> bool {
+pub(crate) fn is_valid_successor(ring: &RingEpoch, next: &RingEpoch) -> bool {
     let rebuilding = |epoch: &RingEpoch| epoch.change().map(|change| change.rebuilding.clone()).unwrap_or_default();
     let started = rebuilding(next).into_iter().find(|rebuild| rebuild.since == next.number());
     let finished = rebuilding(ring).into_iter().find(|rebuild| next.rebuild_of(rebuild.node).is_none());

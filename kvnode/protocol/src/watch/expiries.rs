@@ -9,7 +9,7 @@ use crate::key::Key;
 use crate::stamp::Stamp;
 
 /// Maximum number of keys whose expiry is tracked. It bounds the node's memory.
-pub const MAX_TRACKED_EXPIRIES: usize = 256 * 1024;
+pub(crate) const MAX_TRACKED_EXPIRIES: usize = 256 * 1024;
 
 /// The expiry of one value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

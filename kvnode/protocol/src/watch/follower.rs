@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::confirmation::{Confirmation, Confirmed, Required};
-pub use super::expiries::MAX_TRACKED_EXPIRIES;
 use super::expiries::{ExpiryQueue, TrackedExpiry};
-use super::feed::{FeedPage, FeedStart};
+use super::feed::FeedPage;
 use super::keys::{KeyRead, KeyReadQueue};
 use super::polls::{OpenPolls, Poll};
 use super::scopes::{WatchScope, WatchScopes};
@@ -26,6 +25,7 @@ use crate::stamp::Stamp;
 /// Polling pauses once this many keys wait to be read. The feeds retain the backlog.
 const MAX_PENDING_KEYS: usize = 16 * 1024;
 /// No write replaces a value with this stamp, so its key is read when it expires.
+#[cfg(test)]
 const UNKNOWN_STAMP: Stamp = Stamp { time: u64::MAX, writer: u64::MAX, rmw: u32::MAX };
 /// The safety margin subtracted from a cursor's expiry time, for read latency and clock skew.
 const CURSOR_EXPIRY_MARGIN: Duration = Duration::from_secs(60);
@@ -123,25 +123,6 @@ impl FeedFollower {
 }
 
 impl FeedFollower {
-    /// Returns the position at which to poll a node; `None` while too many keys wait to be read.
-    #[must_use]
-    pub fn since(&self, node: NodeId) -> Option<FeedStart> {
-        (self.keys.len() < MAX_PENDING_KEYS).then(|| self.sources.since(node))
-    }
-
-    /// Handles a polled page of a node's feed. Unwatched keys are skipped.
-    pub fn page(
-        &mut self,
-        (node, requested): (NodeId, FeedStart),
-        page: &FeedPage,
-        is_watched: impl Fn(&Key) -> bool,
-        now: MonotonicTime,
-    ) {
-        // Without confirmations, only the poll's node and start are used. Its other fields are placeholders.
-        let poll = Poll { node, since: requested, may_wait: false, filter: None, number: 0 };
-        self.confirmed_page(&poll, (page, Confirmed::NONE), is_watched, now);
-    }
-
     /// Returns the number of the last started poll.
     #[must_use]
     pub fn last_poll(&self) -> u64 {
@@ -255,11 +236,12 @@ impl FeedFollower {
     }
 
     /// Schedules a read of `key` for when its value expires, at wall time `at` in microseconds.
-    pub fn track_expiry(&mut self, key: &Key, at: u64) {
+    #[cfg(test)]
+    pub(crate) fn track_expiry(&mut self, key: &Key, at: u64) {
         self.track_value(key, TrackedExpiry { stamp: UNKNOWN_STAMP, at });
     }
 
-    /// Like [`FeedFollower::track_expiry`]. The stamp lets a later write of the key cancel the read.
+    /// Schedules a read of `key` for when its value expires. The stamp lets a later write of the key cancel the read.
     pub fn track_value(&mut self, key: &Key, expiry: TrackedExpiry) {
         // Time goes back when a node stops trusting its clock, so a watcher can get a value whose expiry was reported.
         self.keys.forget_expiry(key);
@@ -303,15 +285,5 @@ impl FeedFollower {
         let epoch = self.sources.ring().map_or(EpochNumber(0), |ring: &Arc<RingEpoch>| ring.number());
         let ended_by = (wall_micros / 1_000_000).saturating_sub(CURSOR_EXPIRY_MARGIN.as_secs());
         WatchCursor { epoch, ended_by, positions: self.sources.positions() }
-    }
-}
-
-impl FeedFollower {
-    pub fn ends(&mut self, key: &Key, at: u64) {
-        self.track_expiry(key, at);
-    }
-
-    pub fn pass(&mut self, wall_micros: u64, now: MonotonicTime) -> bool {
-        self.queue_expired(wall_micros, now)
     }
 }

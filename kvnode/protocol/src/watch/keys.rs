@@ -95,7 +95,7 @@ pub struct KeyRead {
 
 /// The consequences of a finished read.
 #[derive(Debug, PartialEq, Eq)]
-pub struct KeyReadOutcome {
+pub(crate) struct KeyReadOutcome {
     /// Whether the result is new and must be sent to watchers.
     pub is_news: bool,
     /// Pages that need not wait for this key any more.
@@ -106,7 +106,7 @@ pub struct KeyReadOutcome {
 
 /// The keys that wait to be read, and the recently delivered versions.
 #[derive(Debug, Default)]
-pub struct KeyReadQueue {
+pub(crate) struct KeyReadQueue {
     pending: HashMap<Key, PendingKey>,
     ready: VecDeque<Key>,
     delayed: BTreeSet<(MonotonicTime, Key)>,
@@ -123,18 +123,13 @@ pub struct KeyReadQueue {
 impl KeyReadQueue {
     /// Returns the number of pending keys.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.pending.len()
-    }
-
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.pending.is_empty()
     }
 
     /// Whether the cache shows that watchers already got this stamp of the key, or a newer one.
     #[must_use]
-    pub fn is_reported(&self, key: &Key, stamp: Stamp) -> bool {
+    pub(crate) fn is_reported(&self, key: &Key, stamp: Stamp) -> bool {
         self.delivered_version(key).is_some_and(|seen| seen.stamp >= stamp)
     }
 
@@ -144,7 +139,7 @@ impl KeyReadQueue {
 
     /// Records a report of a key, and schedules its read. `from` identifies the feed page by its node and first
     /// position. Returns true if that page was not already waiting for this key.
-    pub fn report(
+    pub(crate) fn report(
         &mut self,
         (key, stamp): (&Key, Stamp),
         from: (NodeId, FeedPosition),
@@ -210,7 +205,7 @@ impl KeyReadQueue {
     }
 
     /// Queues a read of a key whose value has expired.
-    pub fn ended(&mut self, key: &Key, now: MonotonicTime) {
+    pub(crate) fn ended(&mut self, key: &Key, now: MonotonicTime) {
         if !self.pending.contains_key(key) {
             self.pending.insert(key.clone(), PendingKey::new(Stamp::ZERO, KeyReadState::Ready, now));
             self.ready.push_back(key.clone());
@@ -218,7 +213,7 @@ impl KeyReadQueue {
     }
 
     /// Starts and returns the next read that is due.
-    pub fn next(&mut self, now: MonotonicTime) -> Option<KeyRead> {
+    pub(crate) fn next(&mut self, now: MonotonicTime) -> Option<KeyRead> {
         // The keys whose delay has ended join the ready queue.
         while let Some((at, _)) = self.delayed.first()
             && *at <= now
@@ -248,32 +243,37 @@ impl KeyReadQueue {
 
     /// Whether a key is being read at this moment.
     #[must_use]
-    pub fn is_reading(&self, key: &Key) -> bool {
+    pub(crate) fn is_reading(&self, key: &Key) -> bool {
         self.pending.get(key).is_some_and(|pending| pending.state == KeyReadState::Reading)
     }
 
     /// Returns when [`KeyReadQueue::next`] is next due; `None` if no read is scheduled.
     #[must_use]
-    pub fn next_at(&self) -> Option<MonotonicTime> {
+    pub(crate) fn next_at(&self) -> Option<MonotonicTime> {
         if self.ready.is_empty() { self.delayed.first().map(|(at, _)| *at) } else { Some(MonotonicTime::default()) }
     }
 
     /// Returns the number of reads started.
     #[must_use]
-    pub fn begun(&self) -> u64 {
+    pub(crate) fn begun(&self) -> u64 {
         self.last_read_number
     }
 
     /// Returns the keys being read, by the read's sequence number.
     #[must_use]
-    pub fn reading(&self) -> &BTreeMap<u64, Key> {
+    pub(crate) fn reading(&self) -> &BTreeMap<u64, Key> {
         &self.reading
     }
 
     /// Handles the result of a read (`None` if it failed). The key is read again until the reported write is found,
     /// is shown to be gone, or is too old to be acknowledged. Only then does the outcome list the feed pages that
     /// waited for the key and, if the write was too old, its reporters as `unproven`.
-    pub fn read(&mut self, read: &KeyRead, found: Option<ObservedVersion>, now: MonotonicTime) -> KeyReadOutcome {
+    pub(crate) fn read(
+        &mut self,
+        read: &KeyRead,
+        found: Option<ObservedVersion>,
+        now: MonotonicTime,
+    ) -> KeyReadOutcome {
         let KeyRead { number, key, of_all: has_read_all_replicas } = read;
         self.reading.remove(number);
 
@@ -307,7 +307,7 @@ impl KeyReadQueue {
     }
 
     /// Clears the cache of delivered versions, because a new watcher may not have received them.
-    pub fn forget_reported(&mut self) {
+    pub(crate) fn forget_reported(&mut self) {
         self.delivered_cache = Default::default();
         self.last_outdated_poll = self.last_poll_number;
     }

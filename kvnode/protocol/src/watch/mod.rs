@@ -22,7 +22,7 @@ pub mod polls;
 pub mod resume;
 pub mod scopes;
 pub mod single_key;
-pub mod sources;
+pub(crate) mod sources;
 pub mod viewer;
 
 #[cfg(test)]
@@ -36,7 +36,7 @@ use super::stamp::Stamp;
 
 /// How long a write that a node stored during a gap in its feed may stay in flight: the longest operation timeout, plus
 /// a margin for late detection.
-pub const MAX_WRITE_IN_FLIGHT: Duration = Duration::from_secs(45);
+pub(crate) const MAX_WRITE_IN_FLIGHT: Duration = Duration::from_secs(45);
 
 /// A feed entry: a key whose record became durable on a node. It carries no value.
 #[derive(Debug, Clone, PartialEq, Eq)]

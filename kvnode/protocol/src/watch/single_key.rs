@@ -181,11 +181,6 @@ impl KeyView {
         }
     }
 
-    #[must_use]
-    pub fn is_known(&self) -> bool {
-        self.known.is_some()
-    }
-
     /// Records that the client gets `reset`.
     pub fn reset(&mut self) {
         self.known = None;

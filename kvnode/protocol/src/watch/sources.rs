@@ -19,7 +19,7 @@ use crate::quorum::Consistency;
 use crate::ring::epoch::{RingEpoch, RingNode};
 
 /// How long a node may be unreachable before it counts as missing. A reconnect takes less.
-pub const UNREACHABLE_GRACE: Duration = Duration::from_secs(3);
+pub(crate) const UNREACHABLE_GRACE: Duration = Duration::from_secs(3);
 
 /// The state of following one node's feed.
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ pub struct FeedSources {
 
 impl FeedSources {
     /// Follows `nodes` and the nodes of `ring`, and drops all others.
-    pub fn follow(&mut self, nodes: impl Iterator<Item = NodeId>, ring: &Arc<RingEpoch>, now: MonotonicTime) {
+    pub(crate) fn follow(&mut self, nodes: impl Iterator<Item = NodeId>, ring: &Arc<RingEpoch>, now: MonotonicTime) {
         self.set_nodes(nodes.chain(ring.nodes().iter().map(|node| node.id)).collect(), ring, now);
     }
 
@@ -92,7 +92,7 @@ impl FeedSources {
         }
     }
 
-    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.keys().copied()
     }
 
@@ -107,7 +107,7 @@ impl FeedSources {
     }
 
     #[must_use]
-    pub fn ring(&self) -> Option<&Arc<RingEpoch>> {
+    pub(crate) fn ring(&self) -> Option<&Arc<RingEpoch>> {
         self.ring.as_ref()
     }
 
@@ -118,13 +118,13 @@ impl FeedSources {
 
     /// Returns the position at which to poll a node next.
     #[must_use]
-    pub fn since(&self, node: NodeId) -> FeedStart {
+    pub(crate) fn since(&self, node: NodeId) -> FeedStart {
         self.nodes.get(&node).and_then(|source| source.next).map_or(FeedStart::Now, FeedStart::Position)
     }
 
     /// Advances a node's feed past a received page, and records any gap before it. A page stays pending until its
     /// `unread_keys` are read, so that cursors point before it. A feed's first page counts as following a gap.
-    pub fn heard(&mut self, node: NodeId, page: &FeedPage, unread_keys: usize, now: MonotonicTime) {
+    pub(crate) fn heard(&mut self, node: NodeId, page: &FeedPage, unread_keys: usize, now: MonotonicTime) {
         let gap_can_hide_writes = self.has_dependent_watchers && self.rings().any(|ring| ring.node(node).is_some());
         let Some(source) = self.nodes.get_mut(&node) else { return };
 
@@ -182,7 +182,7 @@ impl FeedSources {
 
     /// Whether the node's last poll succeeded.
     #[must_use]
-    pub fn is_heard(&self, node: NodeId) -> bool {
+    pub(crate) fn is_heard(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(FeedSource::is_heard)
     }
 
@@ -198,7 +198,7 @@ impl FeedSources {
     }
 
     /// Records that one key of the page that starts at `page` was read.
-    pub fn settled(&mut self, node: NodeId, page: FeedPosition) {
+    pub(crate) fn settled(&mut self, node: NodeId, page: FeedPosition) {
         let Some(source) = self.nodes.get_mut(&node) else { return };
         if let Some((_, unread_keys)) = source.pending_pages.iter_mut().find(|(first, _)| *first == page) {
             *unread_keys = unread_keys.saturating_sub(1);
@@ -218,7 +218,7 @@ impl FeedSources {
     }
 
     /// Makes an unreachable node's return count as a gap, because a record that it reported may exist only there.
-    pub fn distrust(&mut self, node: NodeId) {
+    pub(crate) fn distrust(&mut self, node: NodeId) {
         if let Some(source) = self.nodes.get_mut(&node).filter(|source| source.silent_since.is_some()) {
             source.next = Some(FeedPosition { process: 0, number: 0 });
         }
@@ -226,7 +226,7 @@ impl FeedSources {
 
     /// Rewinds a node's feed to `since`, because a watcher missed its reports. Without a position, this counts as a gap
     /// for [`MAX_WRITE_IN_FLIGHT`].
-    pub fn missed(&mut self, node: NodeId, since: Option<FeedPosition>, now: MonotonicTime) {
+    pub(crate) fn missed(&mut self, node: NodeId, since: Option<FeedPosition>, now: MonotonicTime) {
         let Some(source) = self.nodes.get_mut(&node) else { return };
         let Some(since) = since else {
             source.gap_until = Some(now + MAX_WRITE_IN_FLIGHT);
@@ -275,14 +275,14 @@ impl FeedSources {
 
     /// Returns the nodes whose feeds are not being received. Listings must not rely on them.
     #[must_use]
-    pub fn unheard(&self) -> HashSet<NodeId> {
+    pub(crate) fn unheard(&self) -> HashSet<NodeId> {
         self.nodes.iter().filter(|(_, source)| !source.is_heard()).map(|(id, _)| *id).collect()
     }
 
     /// Returns the resume positions for a watcher that has received all finished reads: one for each feed without a
     /// gap.
     #[must_use]
-    pub fn positions(&self) -> Vec<FeedPosition> {
+    pub(crate) fn positions(&self) -> Vec<FeedPosition> {
         let gapless = self.nodes.values().filter(|source| source.gap_until.is_none());
         let resume_position = |source: &FeedSource| {
             // Process 0 marks a feed that `distrust` has invalidated.
@@ -294,13 +294,13 @@ impl FeedSources {
 
     /// Returns the position up to which a node's feed was received.
     #[must_use]
-    pub fn followed(&self, node: NodeId) -> Option<FeedPosition> {
+    pub(crate) fn followed(&self, node: NodeId) -> Option<FeedPosition> {
         self.nodes.get(&node).and_then(|source| source.next)
     }
 
     /// Whether the feed of `process` is the node's current feed, or continues into it without a gap.
     #[must_use]
-    pub fn leads_to(&self, process: u64, node: NodeId) -> bool {
+    pub(crate) fn leads_to(&self, process: u64, node: NodeId) -> bool {
         let leads = |source: &FeedSource| {
             source.next.is_some_and(|next| next.process == process || source.previous_process == process)
         };
@@ -309,7 +309,7 @@ impl FeedSources {
 }
 
 /// Returns a partition, if any, in which a write quorum could avoid all `reported` replicas.
-pub fn uncovered_partition(ring: &RingEpoch, reported: impl Fn(&RingNode) -> bool) -> Option<PartitionId> {
+pub(crate) fn uncovered_partition(ring: &RingEpoch, reported: impl Fn(&RingNode) -> bool) -> Option<PartitionId> {
     (0..ring.partitioner().count())
         .map(PartitionId)
         .find(|partition| !is_partition_covered(ring, *partition, &reported))

@@ -17,9 +17,9 @@ use super::ObservedVersion;
 use crate::key::Key;
 
 /// Maximum number of queued keys per watcher. It bounds the memory that a slow client holds.
-pub const MAX_QUEUED_KEYS: usize = 4096;
+pub(crate) const MAX_QUEUED_KEYS: usize = 4096;
 /// Maximum bytes of queued values per watcher. A single value always fits.
-pub const MAX_QUEUED_BYTES: usize = 4 << 20;
+pub(crate) const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// The memory overhead of a queued key.
 const ENTRY_BYTES: usize = 192;
 /// An emptied queue with a larger capacity frees its buffers.
@@ -163,12 +163,6 @@ impl<T> Viewer<T> {
     #[must_use]
     pub fn prefix(&self) -> &Bytes {
         &self.prefix
-    }
-
-    /// Whether changes are queued for the client.
-    #[must_use]
-    pub fn is_behind(&self) -> bool {
-        !self.queued.is_empty()
     }
 
     /// Drops pending changes and schedules a reset.

@@ -24,7 +24,7 @@ use crate::api::types::{BatchOperation, BatchResult, Outcome};
 use crate::metrics::Operation;
 use crate::runtime::clock;
 
-pub use kvnode_api::audit::TARGET;
+pub(crate) use kvnode_api::audit::TARGET;
 
 /// The maximum burst of audit log lines of one kind.
 const MAX_BURST_LINES: u32 = 100;

@@ -31,7 +31,7 @@ pub(super) const INSUFFICIENT_SCOPE_CHALLENGE: HeaderValue =
 
 /// The node's access policy. It is cheap to clone, and clones share the token set.
 #[derive(Clone)]
-pub struct AccessPolicy {
+pub(crate) struct AccessPolicy {
     /// The accepted tokens; `None` if authentication is off.
     tokens: Option<Arc<ArcSwap<Tokens>>>,
     open_metrics: bool,
@@ -44,19 +44,19 @@ pub struct AccessPolicy {
 impl AccessPolicy {
     /// Allows every request. Meant for a node that is reachable only from its own machine.
     #[must_use]
-    pub fn open() -> Self {
+    pub(crate) fn open() -> Self {
         Self { tokens: None, open_metrics: true, proxies: Arc::default(), generation: Arc::default() }
     }
 
     /// Requires a token, except for `/metrics` if `open_metrics` is set.
     #[must_use]
-    pub fn with_tokens(tokens: Tokens, open_metrics: bool) -> Self {
+    pub(crate) fn with_tokens(tokens: Tokens, open_metrics: bool) -> Self {
         Self { tokens: Some(Arc::new(ArcSwap::from_pointee(tokens))), open_metrics, ..Self::open() }
     }
 
     /// Trusts `X-Forwarded-For` from proxies in these networks, given as address and prefix length.
     #[must_use]
-    pub fn behind(self, proxies: Vec<(IpAddr, u8)>) -> Self {
+    pub(crate) fn behind(self, proxies: Vec<(IpAddr, u8)>) -> Self {
         Self { proxies: Arc::new(TrustedProxies::new(proxies)), ..self }
     }
 
@@ -66,7 +66,7 @@ impl AccessPolicy {
     }
 
     /// Replaces the token set. Has no effect if authentication is off.
-    pub fn replace_tokens(&self, tokens: Tokens) {
+    pub(crate) fn replace_tokens(&self, tokens: Tokens) {
         if let Some(current) = &self.tokens {
             log_expiries(&tokens);
             current.store(Arc::new(tokens));
@@ -138,7 +138,7 @@ impl AccessPolicy {
     }
 
     /// Logs a warning for each token that has expired or soon will, now and once a day, until it is dropped.
-    pub async fn warn_of_expiry(self) {
+    pub(crate) async fn warn_of_expiry(self) {
         while let Some(tokens) = self.tokens() {
             log_expiries(&tokens);
             clock::sleep(EXPIRY_WARNING_INTERVAL).await;

@@ -24,7 +24,7 @@ use crate::api::types::Outcome;
 use crate::node::operation::{CasCondition, ConditionalWrite, OperationId, OperationOptions, PutValue, UpdateId};
 use crate::node::service::NodeService;
 
-pub use kvnode_api::headers::KV_OPERATION;
+pub(crate) use kvnode_api::headers::KV_OPERATION;
 
 /// The maximum length of an idempotency key: several times that of a UUID.
 const MAX_IDEMPOTENCY_KEY_BYTES: usize = 128;

@@ -26,7 +26,7 @@ use crate::admission::{AdmissionRefusal, AdmissionTicket};
 use crate::api::item_json::{ItemWriter, estimate_item_bytes};
 use crate::api::key_text;
 use crate::api::limits::MAX_CONNECTION_WATCHES;
-use crate::api::problem::{ApiError, INVALID_QUERY, NO_RING, NO_RING_HINT, OLD_NODE, OVERLOADED, QUORUM_UNAVAILABLE};
+use crate::api::problem::{ApiError, INVALID_QUERY, NO_RING, NO_RING_HINT, OVERLOADED, QUORUM_UNAVAILABLE};
 use crate::api::response::{HttpResponse, ResponseEvents, with_content_type};
 use crate::api::session::ConnectionSession;
 use crate::api::tokens::{Role, Terms, Tokens};
@@ -187,8 +187,6 @@ fn render_preamble(start: &WatchStart, has_plus_sign: bool) -> Bytes {
 fn watch_error(error: &WatchError) -> ApiError {
     match error {
         WatchError::NoRing => ApiError::new(NO_RING, error.to_string()).with_hint(NO_RING_HINT),
-        WatchError::OldNode { .. } => ApiError::new(OLD_NODE, error.to_string())
-            .with_hint("finish the upgrade of all nodes: 'kvctl cluster status' shows who runs which release"),
         WatchError::TooMany => ApiError::new(OVERLOADED, error.to_string()),
         WatchError::Unreachable => {
             ApiError::new(QUORUM_UNAVAILABLE, error.to_string()).with_hint("try again later, or on another node")

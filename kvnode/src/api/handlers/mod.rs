@@ -10,11 +10,11 @@
 mod accounts;
 pub(super) mod action;
 pub mod audit;
-pub mod auth;
+pub(crate) mod auth;
 mod backup;
 mod batch;
 mod cluster;
-pub mod conditional;
+pub(crate) mod conditional;
 mod cursor;
 mod events;
 mod forwarded;
@@ -50,4 +50,4 @@ mod terraform;
 mod timestamps;
 mod update;
 
-pub use kvnode_dashboard as ui;
+pub(crate) use kvnode_dashboard as ui;

@@ -21,14 +21,14 @@ use tracing::field::display;
 
 use super::action::ApiAction;
 use super::headers::{self, RequestIds};
-pub use super::state::Api;
+pub(crate) use super::state::Api;
 use super::{batch, cluster, conditional, events, health, kv, list, load, probes, relay, repair, ring, scope, ui};
 use crate::admission::{AdmissionRefusal, AdmissionTicket, OPERATION_WORK, RequestCost, TokenAccount};
 use crate::api::body::RequestBody;
 use crate::api::limits::{DEFAULT_TIMEOUT, REQUEST_OVERHEAD_BYTES, UNREAD_TIMEOUT};
 use crate::api::outbox::OutboxFull;
 use crate::api::problem::{ApiError, NOT_AUTHENTICATED, OVERLOADED, RATE_LIMITED};
-pub use crate::api::response::HttpResponse;
+pub(crate) use crate::api::response::HttpResponse;
 use crate::api::response::header_value;
 use crate::api::session::ConnectionSession;
 use crate::api::tokens::Role;

@@ -27,7 +27,7 @@ use crate::runtime::{clock, expiry};
 
 /// The API of one node. Cheap to clone; clones share limits and metrics.
 #[derive(Clone)]
-pub struct Api<S> {
+pub(crate) struct Api<S> {
     pub(in crate::api) node: S,
     pub(in crate::api) shared: Arc<ApiState>,
 }
@@ -59,7 +59,7 @@ pub(in crate::api) struct ApiState {
 impl<S: NodeService> Api<S> {
     /// Creates the API. `run_id` is a random number that makes the ids of failed requests unique across restarts.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         node: S,
         capacity: Arc<NodeCapacity>,
         access: AccessPolicy,

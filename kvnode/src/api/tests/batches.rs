@@ -137,7 +137,7 @@ async fn a_batch_leaves_out_values_past_its_bound() {
 
 #[tokio::test]
 async fn shed_batch_with_idempotency_key_has_unknown_outcome() {
-    let api = api(&FakeNode::default(), Limits { max_body_bytes: 1_000_000, max_answer_bytes: 0, ..Limits::default() });
+    let api = super::api_within(&FakeNode::default(), Limits::default(), 1_000_000, super::AMPLE_OPERATIONS);
     let mut share = crate::admission::AdmissionTicket::new(api.shared.capacity.open_account());
     share.hold(999_000);
     for (name, expected) in [("", "503 overloaded NotApplied"), (r#","operation":"n""#, "504 unconfirmed Unknown")] {

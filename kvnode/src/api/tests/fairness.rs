@@ -27,7 +27,7 @@ fn tokens_with(terms: Terms) -> Tokens {
 async fn a_token_that_fills_the_node_leaves_room_for_others_admins_and_probes() {
     let node = FakeNode::default();
     node.state.lock().stuck = true;
-    let api = api(&node, Limits { max_operations: 100, ..Limits::default() });
+    let api = api_within(&node, Limits::default(), AMPLE_MEMORY, 100);
     let (reader, writer) = (bearer(Role::Read), bearer(Role::Write));
     let (reader, writer) = ([("authorization", &*reader)], [("authorization", &*writer)]);
     let mut flood: Vec<_> = (0..95).map(|_| Box::pin(send_request(&api, "GET /v1/kv/a", &reader, ""))).collect();
@@ -71,7 +71,7 @@ async fn a_lease_request_passes_a_used_up_rate_but_cannot_exceed_it() {
 async fn a_lease_request_passes_the_requests_that_fill_its_tokens_share() {
     let (node, writer) = (FakeNode::default(), bearer(Role::Write));
     node.state.lock().stuck = true;
-    let api = api(&node, Limits { max_operations: 100, ..Limits::default() });
+    let api = api_within(&node, Limits::default(), AMPLE_MEMORY, 100);
     let headers = [("authorization", &*writer), ("if-match", "*"), ("kv-priority", "lease")];
     let mut flood: Vec<_> = (0..95).map(|_| Box::pin(send_request(&api, "GET /v1/kv/a", &headers[..1], ""))).collect();
     assert!(flood.iter_mut().all(|request| request.now_or_never().is_none()));

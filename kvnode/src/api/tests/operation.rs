@@ -53,8 +53,8 @@ async fn roles_are_enforced() {
 
 #[tokio::test]
 async fn bodies_are_bounded() {
-    let limits = Limits { max_value_bytes: 100, max_body_bytes: 1_000_000, max_answer_bytes: 0, ..Limits::default() };
-    let api = api(&FakeNode::default(), limits);
+    let limits = Limits { max_value_bytes: 100, ..Limits::default() };
+    let api = super::api_within(&FakeNode::default(), limits, 1_000_000, super::AMPLE_OPERATIONS);
     assert_eq!(send_request(&api, "PUT /v1/kv/a", &[], value_with_length(100)).await.status, 201);
     assert_eq!(
         send_request(&api, "PUT /v1/kv/a", &[], value_with_length(101)).await.problem(),
@@ -82,7 +82,7 @@ async fn bodies_are_bounded() {
 async fn operations_in_flight_are_bounded() {
     let node = FakeNode::default();
     node.state.lock().stuck = true;
-    let api = api(&node, Limits { max_operations: 1, ..Limits::default() });
+    let api = super::api_within(&node, Limits::default(), super::AMPLE_MEMORY, 1);
     let mut first = std::pin::pin!(send_request(&api, "GET /v1/kv/a", &[], ""));
     assert!(first.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     let second = send_request(&api, "GET /v1/kv/a", &[], "").await;

@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::client::TlsStream;
 
 use super::fake::{FakeNode, value_with_length};
-use super::{api, token};
+use super::token;
 use crate::api::handlers::service::Api;
 use crate::api::limits::{Limits, MAX_CONNECTION_WATCHES, MAX_UNSENT_BYTES};
 use crate::api::tokens::Role;
@@ -42,17 +42,21 @@ struct TestServer {
 }
 
 fn serve(limits: Limits) -> TestServer {
-    serve_on(listener::bind("127.0.0.1:0".parse().expect("an address")).expect("a free port"), limits)
+    serve_within(limits, super::AMPLE_MEMORY)
 }
 
-fn serve_on(listener: TcpListener, limits: Limits) -> TestServer {
+fn serve_within(limits: Limits, memory: usize) -> TestServer {
+    serve_on(listener::bind("127.0.0.1:0".parse().expect("an address")).expect("a free port"), limits, memory)
+}
+
+fn serve_on(listener: TcpListener, limits: Limits, memory: usize) -> TestServer {
     let node = FakeNode::default();
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).expect("a key");
     let tls = connection::tls_config(vec![made.cert.der().clone()], key).expect("they fit");
     let address = listener.local_addr().expect("bound");
     let (port, tasks) = (Tasks::new(), Tasks::new());
-    let api = api(&node, limits);
+    let api = super::api_within(&node, limits, memory, super::AMPLE_OPERATIONS);
     connection::serve(listener, Arc::new(ArcSwap::from_pointee(tls)), api.clone(), &port, &tasks);
     TestServer { address, ca_pem: made.cert.pem(), port, tasks, node, api }
 }
@@ -243,7 +247,7 @@ async fn unread_responses_are_bounded_and_none_is_lost() {
 
 #[tokio::test]
 async fn unread_responses_block_only_their_own_token() {
-    let server = serve(Limits { max_answer_bytes: 8 << 20, max_body_bytes: 0, ..Limits::default() });
+    let server = serve_within(Limits::default(), 8 << 20);
     let mut client = server.h2().await;
     client.send_request(h2_request("PUT /v1/kv/a", value_with_length(1 << 20))).await.expect("put");
     let mut unread = Vec::new();
@@ -465,7 +469,8 @@ async fn shutdown_serves_connections_in_the_backlog() {
     for _ in 0..8 {
         waiting.push(TcpStream::connect(address).await.expect("the system connects them"));
     }
-    let server = serve_on(listener, Limits { idle_grace: Duration::from_secs(60), ..Limits::default() });
+    let server =
+        serve_on(listener, Limits { idle_grace: Duration::from_secs(60), ..Limits::default() }, super::AMPLE_MEMORY);
     let clients = async {
         server.tasks.stopping().await;
         for stream in waiting {

@@ -46,7 +46,7 @@ const EVICTED: &str = "it had to make room for another connection";
 
 /// Protocols offered in the handshake, in order of preference.
 #[must_use]
-pub fn alpn_protocols() -> Vec<Vec<u8>> {
+pub(crate) fn alpn_protocols() -> Vec<Vec<u8>> {
     vec![b"h2".to_vec(), b"http/1.1".to_vec()]
 }
 
@@ -68,7 +68,7 @@ pub fn tls_config(
 /// later, and then finish their requests in flight.
 ///
 /// `tls` may be replaced at any time: new connections use the new certificate.
-pub fn serve<S: NodeService>(
+pub(crate) fn serve<S: NodeService>(
     listener: TcpListener,
     tls: Arc<ArcSwap<rustls::ServerConfig>>,
     api: Api<S>,

@@ -24,12 +24,12 @@ const MAX_SOCKET_BACKLOG_BYTES: u32 = 256 << 10;
 
 /// A socket that is bound but not listening yet, so connections are refused.
 #[derive(Debug)]
-pub struct ReservedPort {
+pub(crate) struct ReservedPort {
     socket: TcpSocket,
 }
 
 /// Binds an address without listening.
-pub fn reserve(address: SocketAddr) -> io::Result<ReservedPort> {
+pub(crate) fn reserve(address: SocketAddr) -> io::Result<ReservedPort> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
@@ -38,13 +38,13 @@ pub fn reserve(address: SocketAddr) -> io::Result<ReservedPort> {
 
 impl ReservedPort {
     /// Starts listening.
-    pub fn listen(self) -> io::Result<TcpListener> {
+    pub(crate) fn listen(self) -> io::Result<TcpListener> {
         self.socket.listen(BACKLOG)
     }
 }
 
 /// Binds an address and starts listening.
-pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     reserve(address)?.listen()
 }
 

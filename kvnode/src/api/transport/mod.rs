@@ -7,6 +7,6 @@ pub mod connection;
 mod date;
 mod http2;
 mod idle;
-pub mod listener;
+pub(crate) mod listener;
 pub(super) mod outgoing;
 mod unparsed;

@@ -52,17 +52,17 @@ const MAX_EVENTS: usize = 1024;
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// The pending reply to a state exchange; `None` on any failure.
-pub type ExchangeFuture = Pin<Box<dyn Future<Output = Option<Bytes>> + Send>>;
+pub(crate) type ExchangeFuture = Pin<Box<dyn Future<Output = Option<Bytes>> + Send>>;
 /// Sends the bytes to a peer address as `PeerRequest::GossipExchange`, and returns the reply.
-pub type ExchangeWith = Box<dyn Fn(ContactAddress, Bytes) -> ExchangeFuture + Send + Sync>;
+pub(crate) type ExchangeWith = Box<dyn Fn(ContactAddress, Bytes) -> ExchangeFuture + Send + Sync>;
 /// Persists gossip state across restarts. It is called under the state machine's lock, before dependent datagrams are
 /// sent, so it must not block. Losing the last call is safe.
-pub type PersistGossipState = Box<dyn Fn(&SavedGossipState) + Send + Sync>;
+pub(crate) type PersistGossipState = Box<dyn Fn(&SavedGossipState) + Send + Sync>;
 /// Receives the sender of each datagram that was decrypted. It must not block.
 pub(crate) type OnDatagram = Box<dyn Fn(&Member) + Send + Sync>;
 
 /// The inputs for starting gossip.
-pub struct GossipSetup {
+pub(crate) struct GossipSetup {
     /// The timers and limits of the membership protocol.
     pub config: MembershipConfig,
     /// This node's member record. `start` sets its incarnation.
@@ -85,7 +85,7 @@ pub struct GossipSetup {
 
 /// This node's record of a member, which may be itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberRecord {
+pub(crate) struct MemberRecord {
     /// The member's description of itself.
     pub member: Arc<Member>,
     /// The member's liveness as seen from this node.
@@ -99,7 +99,7 @@ pub struct MemberRecord {
 impl MemberRecord {
     /// Returns the state shown to operators, which distinguishes draining from alive.
     #[must_use]
-    pub fn member_state(&self) -> MemberState {
+    pub(crate) fn member_state(&self) -> MemberState {
         match self.state {
             State::Alive if self.member.facts.draining => MemberState::Draining,
             State::Alive => MemberState::Alive,
@@ -112,7 +112,7 @@ impl MemberRecord {
 
 /// Monotonic counters of gossip traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct GossipTraffic {
+pub(crate) struct GossipTraffic {
     /// Datagrams sent.
     pub sent: u64,
     /// Datagrams not sent: the socket was full or failed, or the packet too long.
@@ -181,7 +181,7 @@ struct GossipShared {
 
 /// The reason that a peer's state exchange was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum ExchangeError {
+pub(crate) enum ExchangeError {
     /// The request is malformed or has an unsupported version.
     #[error("not a gossip exchange")]
     Malformed(#[source] DecodeError),
@@ -191,14 +191,14 @@ pub enum ExchangeError {
 }
 
 /// Starts gossip.
-pub struct Gossip;
+pub(crate) struct Gossip;
 
 impl Gossip {
     /// Starts the task; it runs until the tasks shut down. Never waits for seeds.
     ///
     /// # Errors
     /// If a setting is outside its range; nothing was started.
-    pub fn start(setup: GossipSetup, tasks: &Tasks) -> Result<GossipHandle, SettingOutOfRange> {
+    pub(crate) fn start(setup: GossipSetup, tasks: &Tasks) -> Result<GossipHandle, SettingOutOfRange> {
         let config = setup.config.checked()?;
         // A node that leaves stays for two more rounds of gossip, so that the news can spread.
         let leave_delay = config.gossip_interval * 2;
@@ -241,35 +241,35 @@ impl Gossip {
 
 /// A handle to the gossip task. It is cheap to clone, and usable from any thread.
 #[derive(Clone)]
-pub struct GossipHandle {
+pub(crate) struct GossipHandle {
     shared: Arc<GossipShared>,
 }
 
 impl GossipHandle {
     /// Returns a snapshot of all members, including this node, sorted by id.
     #[must_use]
-    pub fn members(&self) -> Arc<Vec<MemberRecord>> {
+    pub(crate) fn members(&self) -> Arc<Vec<MemberRecord>> {
         self.shared.members.load_full()
     }
     /// Subscribes to future events. A listener that lags misses events and should read [`GossipHandle::members`].
     #[must_use]
-    pub fn events(&self) -> broadcast::Receiver<MembershipEvent> {
+    pub(crate) fn events(&self) -> broadcast::Receiver<MembershipEvent> {
         self.shared.events.subscribe()
     }
     /// Records a data-plane message as evidence that `node` is alive. Cheap enough for every message.
-    pub fn evidence(&self, node: NodeId) {
+    pub(crate) fn evidence(&self, node: NodeId) {
         self.shared.evidence.record(node, self.shared.now());
     }
     /// Reports a broken data-plane connection, so that `node` is probed immediately.
-    pub fn connection_lost(&self, node: NodeId) {
+    pub(crate) fn connection_lost(&self, node: NodeId) {
         self.shared.input(MembershipInput::ConnectionLost { node });
     }
     /// Updates the facts that this node advertises. Does nothing if they are unchanged.
-    pub fn set_local(&self, facts: MemberFacts) {
+    pub(crate) fn set_local(&self, facts: MemberFacts) {
         self.shared.input(MembershipInput::SetFacts(facts));
     }
     /// Sets this node's advertised load, from 0 to 255.
-    pub fn set_load(&self, load: u8) {
+    pub(crate) fn set_load(&self, load: u8) {
         self.shared.input(MembershipInput::SetLoad(load));
     }
     /// Replaces the addresses that this node advertises.
@@ -278,38 +278,34 @@ impl GossipHandle {
     }
     /// Returns the description that this node currently advertises.
     #[must_use]
-    pub fn local(&self) -> Arc<Member> {
+    pub(crate) fn local(&self) -> Arc<Member> {
         Arc::clone(self.shared.core.lock().machine.local())
     }
-    /// Adds seeds to contact.
-    pub fn join(&self, seeds: Vec<ContactAddress>) {
-        self.shared.input(MembershipInput::Join(seeds));
-    }
     /// Announces that this node is leaving, and waits two gossip rounds for that to spread. Call it only at shutdown.
-    pub async fn leave(&self) {
+    pub(crate) async fn leave(&self) {
         self.shared.input(MembershipInput::Leave);
         clock::sleep(self.shared.leave_delay).await;
     }
     /// Stops all output, including the leave message, because another process owns this node's id.
-    pub fn silence(&self) {
+    pub(crate) fn silence(&self) {
         self.shared.silent.store(true, Ordering::Release);
     }
     /// Replaces the keyring immediately.
-    pub fn set_keyring(&self, keyring: Keyring) {
+    pub(crate) fn set_keyring(&self, keyring: Keyring) {
         self.shared.keyring.store(Arc::new(keyring));
     }
     /// Serves a `PeerRequest::GossipExchange`.
     ///
     /// # Errors
     /// If the bytes are not understood; the caller may drop the request.
-    pub fn handle_exchange(&self, request: &[u8]) -> Result<Bytes, ExchangeError> {
+    pub(crate) fn handle_exchange(&self, request: &[u8]) -> Result<Bytes, ExchangeError> {
         let request = packet::decode_exchange(request).map_err(ExchangeError::Malformed)?;
         let reply = self.shared.step(|core, now, out| core.machine.answer_exchange(&request, now, &mut core.rng, out));
         packet::encode_exchange(&reply).map(Bytes::from).map_err(ExchangeError::TooLarge)
     }
     /// Returns Lifeguard's local health score; 0 is healthy.
     #[must_use]
-    pub fn health_score(&self) -> u32 {
+    pub(crate) fn health_score(&self) -> u32 {
         self.shared.core.lock().machine.health_score()
     }
     /// Returns the counts of valid datagrams.
@@ -318,7 +314,7 @@ impl GossipHandle {
     }
     /// Returns the counters for metrics.
     #[must_use]
-    pub fn counters(&self) -> GossipTraffic {
+    pub(crate) fn counters(&self) -> GossipTraffic {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let counters = &self.shared.traffic;
         GossipTraffic {

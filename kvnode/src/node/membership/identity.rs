@@ -40,7 +40,7 @@ pub enum Error {
 
 /// The identity of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StoredIdentity {
+pub(crate) struct StoredIdentity {
     /// The node id, which identifies the data directory.
     pub node: NodeId,
     /// The writer number, which identifies this process.
@@ -49,7 +49,7 @@ pub struct StoredIdentity {
 
 /// Loads or creates the node id, and creates a writer number. Both are durable on return. The first start also stores
 /// `name`, and a later start under another name fails.
-pub fn load(name: &NodeName, storage: &Storage) -> Result<StoredIdentity, Error> {
+pub(crate) fn load(name: &NodeName, storage: &Storage) -> Result<StoredIdentity, Error> {
     match storage.document(NAME_DOCUMENT)? {
         Some(kept) if kept != name.as_str().as_bytes() => {
             let kept = String::from_utf8_lossy(&kept).into_owned();

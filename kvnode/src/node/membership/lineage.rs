@@ -41,7 +41,7 @@ struct StoredPeerProcess {
 
 /// Records this process in the store's history of starts, and returns its claim to the node id. `batch_at_start` is the
 /// number of the last batch that the store had committed when it was opened.
-pub fn claim_node_id(
+pub(crate) fn claim_node_id(
     identity: &StoredIdentity,
     address: SocketAddr,
     storage: &Storage,

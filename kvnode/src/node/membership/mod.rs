@@ -5,7 +5,7 @@
 
 pub(super) mod clocks;
 pub mod gossip;
-pub mod identity;
-pub mod lineage;
+pub(crate) mod identity;
+pub(crate) mod lineage;
 pub(super) mod members;
 pub(super) mod neighbours;

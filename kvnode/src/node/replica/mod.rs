@@ -5,7 +5,7 @@
 //! of writes), `claim` (whether this process may use its node id), `full_disks` (which nodes refuse values),
 //! `confirmation` (which feed entries are still current).
 
-pub mod claim;
+pub(crate) mod claim;
 pub(super) mod confirmation;
 mod feed;
 pub(super) mod fence;

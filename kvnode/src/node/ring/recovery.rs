@@ -112,7 +112,7 @@ async fn install_forced_epoch(
 
 /// The reason that a node cannot give up its corrupt store yet. It may retry later.
 #[derive(Debug, thiserror::Error)]
-pub enum GiveUpStoreError {
+pub(crate) enum GiveUpStoreError {
     /// The old store is never deleted, so the new one needs additional space.
     #[error("the disk has no room for a second store beside it")]
     NoRoom,

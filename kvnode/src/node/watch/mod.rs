@@ -17,6 +17,4 @@ pub(super) mod state;
 mod subscriptions;
 pub(super) mod watcher;
 
-pub use self::notice::{
-    HEARTBEAT, MAX_WATCHERS, NoticeStream, WatchError, WatchNotice, WatchQuery, WatchStart, WatchedChange,
-};
+pub(crate) use self::notice::{NoticeStream, WatchError, WatchNotice, WatchQuery, WatchStart, WatchedChange};

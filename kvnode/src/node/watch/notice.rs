@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use protocol::id::EpochNumber;
-use protocol::id::NodeName;
 use protocol::key::Key;
 use protocol::record::Value;
 use protocol::watch::{ObservedVersion, WatchCursor};
@@ -17,16 +16,16 @@ use protocol::watch::{ObservedVersion, WatchCursor};
 use crate::admission::AdmissionTicket;
 
 /// Maximum number of watchers per node: twice the highest known demand, and half of the client connection limit.
-pub const MAX_WATCHERS: usize = 2048;
+pub(crate) const MAX_WATCHERS: usize = 2048;
 /// The heartbeat interval of an idle watch. Proxies close connections that are silent for 30 or 60 s.
-pub const HEARTBEAT: Duration = Duration::from_secs(10);
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
 
 /// The memory overhead of a change, excluding key and value.
 const CHANGE_BYTES: usize = 512;
 
 /// The key range and starting point of a watch.
 #[derive(Debug, Clone)]
-pub struct WatchQuery {
+pub(crate) struct WatchQuery {
     /// The key prefix; empty for all keys.
     pub prefix: Bytes,
     /// The exclusive end key; empty if unbounded. The prefix followed by a zero byte selects a single key.
@@ -36,7 +35,7 @@ pub struct WatchQuery {
 
 /// The starting point of a watch.
 #[derive(Debug, Clone)]
-pub enum WatchStart {
+pub(crate) enum WatchStart {
     /// Send all current values, then changes.
     Present,
     /// Send only future changes.
@@ -47,7 +46,7 @@ pub enum WatchStart {
 
 /// One item in the stream of a watch.
 #[derive(Debug)]
-pub enum WatchNotice {
+pub(crate) enum WatchNotice {
     /// Something may have been missed: all values follow, and what is not among them is gone.
     Reset,
     /// A changed key, or the current value of a listed one.
@@ -65,11 +64,11 @@ pub enum WatchNotice {
 }
 
 /// The stream of a watch. When it ends, the client should reconnect to another node.
-pub type NoticeStream = Pin<Box<dyn Stream<Item = WatchNotice> + Send>>;
+pub(crate) type NoticeStream = Pin<Box<dyn Stream<Item = WatchNotice> + Send>>;
 
 /// The state of a key as read for watchers.
 #[derive(Debug)]
-pub struct WatchedChange {
+pub(crate) struct WatchedChange {
     pub key: Key,
     pub seen: ObservedVersion,
     /// `None` if the key was deleted or has expired.
@@ -107,12 +106,9 @@ impl WatchedChange {
 
 /// The reason that a watch could not start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum WatchError {
+pub(crate) enum WatchError {
     #[error("this node has no ring")]
     NoRing,
-    /// A node of the ring runs a release without a change feed.
-    #[error("{node} runs a release that does not support watches")]
-    OldNode { node: NodeName },
     /// The token has used up its share of the node's [`MAX_WATCHERS`], or of the memory for them.
     #[error("this token has its share of the node's {MAX_WATCHERS} watchers, or of the memory for them")]
     TooMany,

@@ -24,7 +24,7 @@ pub(super) type PeerStream = TlsStream<BufReader<TcpStream>>;
 
 /// A failure to connect. No request was sent, so a retry is safe.
 #[derive(Debug, thiserror::Error)]
-pub enum DialError {
+pub(crate) enum DialError {
     /// The name does not resolve, or nothing listens there.
     #[error("cannot connect: {source}")]
     Connect { source: io::Error },

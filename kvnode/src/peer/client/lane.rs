@@ -354,9 +354,6 @@ impl Lane {
         tracing::info!(peer = %self.peer.address.name, purpose = ?self.purpose, "connected");
 
         let end = self.drive(dialed).await;
-        if let CloseReason::Malformed(_) = end {
-            increment_counter(&self.peer.counters.malformed);
-        }
         tracing::info!(peer = %self.peer.address.name, purpose = ?self.purpose, reason = %end, "disconnected");
 
         // An unused lane is dormant already, and may have queued calls for its next connection.

@@ -22,8 +22,7 @@ use parking_lot::Mutex;
 use protocol::id::{NodeId, NodeName};
 use protocol::membership::clocks::ClockReading;
 
-pub use dial::DialError;
-pub use once::RequestAddressError;
+pub(crate) use once::RequestAddressError;
 
 use super::clocks::{ClockReference, PeerClockEstimate};
 use super::handshake::LocalIdentity;
@@ -36,7 +35,7 @@ use crate::runtime::tasks::Tasks;
 use lane::Lane;
 
 /// The interval of timeout checks, and so the most that a timeout is late. One timer serves all calls of a connection.
-pub const TIMEOUT_SWEEP_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const TIMEOUT_SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The upper bound of [`PoolLimits::connections`].
 const MAX_CLIENT_LANES: usize = 4;
@@ -81,7 +80,7 @@ pub struct PeerAddress {
 
 /// A change in the connectivity of a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PeerEvent {
+pub(crate) enum PeerEvent {
     /// The first connection for client calls is established.
     Connected(NodeId),
     /// The last connection for client calls is gone.
@@ -91,20 +90,21 @@ pub enum PeerEvent {
 }
 
 /// Receives every [`PeerEvent`]. It must not block.
-pub type EventSink = Arc<dyn Fn(PeerEvent) + Send + Sync>;
+pub(crate) type EventSink = Arc<dyn Fn(PeerEvent) + Send + Sync>;
 
 /// The counters of one peer since it was added to the pool.
 #[derive(Debug, Clone)]
-pub struct PeerStatistics {
-    pub id: NodeId,
+pub(crate) struct PeerStatistics {
     pub name: NodeName,
     /// Whether client calls can be sent now.
     pub connected: bool,
     /// Connections tried.
     pub attempts: u64,
     /// Connections made.
+    #[cfg(test)]
     pub connects: u64,
     /// Calls sent.
+    #[cfg(test)]
     pub calls: u64,
     /// Replies received.
     pub replies: u64,
@@ -114,8 +114,6 @@ pub struct PeerStatistics {
     pub timed_out: u64,
     /// Calls refused because a queue was full.
     pub queue_full: u64,
-    /// Malformed replies or frames. Each closed a connection.
-    pub malformed: u64,
     /// Read latency, once there are enough samples.
     pub latency: Option<PeerLatency>,
 }
@@ -180,7 +178,6 @@ struct Counters {
     broken: AtomicU64,
     timed_out: AtomicU64,
     queue_full: AtomicU64,
-    malformed: AtomicU64,
 }
 
 impl PeerLanes {
@@ -225,7 +222,7 @@ impl PeerPool {
 
     /// Like [`PeerPool::new`], but dials from the address `listening` where possible.
     #[must_use]
-    pub fn with_source(
+    pub(crate) fn with_source(
         tls: Arc<PeerTls>,
         local: Arc<LocalIdentity>,
         tasks: Tasks,
@@ -240,7 +237,7 @@ impl PeerPool {
     }
 
     /// Sets the receiver of connection events, replacing any previous one.
-    pub fn on_state_change(&self, sink: EventSink) {
+    pub(crate) fn on_state_change(&self, sink: EventSink) {
         *self.shared.events.lock() = Some(sink);
     }
 
@@ -278,14 +275,14 @@ impl PeerPool {
     }
 
     /// Reconnects to a disconnected peer immediately, for example after gossip reported it alive.
-    pub fn nudge(&self, peer: NodeId) {
+    pub(crate) fn nudge(&self, peer: NodeId) {
         if let Some(peer) = self.peers.load().get(&peer) {
             peer.all_lanes().for_each(|lane| lane.reconnect_now());
         }
     }
 
     /// Sends a request; `reply` is called exactly once, perhaps before this returns, on any thread.
-    pub fn call(
+    pub(crate) fn call(
         &self,
         target: NodeId,
         request: &PeerRequest,
@@ -316,7 +313,7 @@ impl PeerPool {
 
     /// Sends one request to `address` (`host:port`) over a temporary connection, and returns the node's identity with
     /// the reply. Used for seeds, whose ids are unknown. A retry is safe if the request is idempotent.
-    pub async fn request_address(
+    pub(crate) async fn request_address(
         &self,
         address: &str,
         request: &PeerRequest,
@@ -327,7 +324,7 @@ impl PeerPool {
 
     /// Repeats the handshake with a peer on a temporary connection, to get a new report on this node's id. `request` is
     /// only a placeholder, and errors are ignored.
-    pub async fn greet(&self, target: NodeId, request: &PeerRequest, deadline: Instant) {
+    pub(crate) async fn greet(&self, target: NodeId, request: &PeerRequest, deadline: Instant) {
         let address = self.peers.load().get(&target).map(|peer| peer.state.address.address.clone());
         if let Some(address) = address {
             drop(self.request_address(&address, request, deadline).await);
@@ -347,7 +344,7 @@ impl PeerPool {
 
     /// Returns a peer's recent read latency; `None` until there are enough samples.
     #[must_use]
-    pub fn latency(&self, peer: NodeId) -> Option<PeerLatency> {
+    pub(crate) fn latency(&self, peer: NodeId) -> Option<PeerLatency> {
         self.peers.load().get(&peer).and_then(|peer| peer.state.latency.lock().latency())
     }
 
@@ -358,7 +355,7 @@ impl PeerPool {
 
     /// Returns the time until a peer's clock has certainly reached `wall_micros`, or `None` if its clock is unknown.
     #[must_use]
-    pub fn time_until(&self, peer: NodeId, wall_micros: u64) -> Option<Duration> {
+    pub(crate) fn time_until(&self, peer: NodeId, wall_micros: u64) -> Option<Duration> {
         let reading = self.peers.load().get(&peer)?.state.wall_clock.lock().reading()?;
         let remaining_micros = self.shared.clock_reference.until(reading, wall_micros, clock::monotonic_now());
         Some(Duration::from_micros(u64::try_from(remaining_micros).unwrap_or(0)))
@@ -366,17 +363,11 @@ impl PeerPool {
 
     /// Returns readings of this node's wall clock and those of connected peers, against one monotonic reference.
     #[must_use]
-    pub fn wall_clocks(&self) -> (ClockReading, Vec<(NodeId, ClockReading)>) {
+    pub(crate) fn wall_clocks(&self) -> (ClockReading, Vec<(NodeId, ClockReading)>) {
         let peers = self.peers.load();
         let reported = peers.iter().filter(|(_, peer)| peer.state.up.load(Ordering::Relaxed) > 0);
         let reported = reported.filter_map(|(id, peer)| Some((*id, peer.state.wall_clock.lock().reading()?)));
         (self.shared.clock_reference.local_reading(), reported.collect())
-    }
-
-    /// Returns the last reading of each peer's clock, including disconnected peers.
-    #[must_use]
-    pub fn remembered_clocks(&self) -> Vec<ClockReading> {
-        self.peers.load().values().filter_map(|peer| peer.state.wall_clock.lock().reading()).collect()
     }
 
     /// Reads this node's wall clock, against the reference of the peers' readings.
@@ -390,13 +381,13 @@ impl PeerPool {
     }
 
     /// Pings all connected peers immediately, to report that this process is alive and its batch number.
-    pub fn ping_all(&self) {
+    pub(crate) fn ping_all(&self) {
         self.peers.load().values().flat_map(|peer| peer.lanes.iter()).for_each(|lane| lane.ping_now());
     }
 
     /// Returns the counters of all peers, sorted by name.
     #[must_use]
-    pub fn statistics(&self) -> Vec<PeerStatistics> {
+    pub(crate) fn statistics(&self) -> Vec<PeerStatistics> {
         let mut all: Vec<PeerStatistics> = self.peers.load().values().map(|peer| peer.state.statistics()).collect();
         all.sort_by(|left, right| left.name.cmp(&right.name));
         all
@@ -407,24 +398,18 @@ impl PeerShared {
     fn statistics(&self) -> PeerStatistics {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         PeerStatistics {
-            id: self.address.id,
             name: self.address.name.clone(),
             connected: self.up.load(Ordering::Relaxed) > 0,
             attempts: count(&self.counters.attempts),
+            #[cfg(test)]
             connects: count(&self.counters.connects),
+            #[cfg(test)]
             calls: count(&self.counters.calls),
             replies: count(&self.counters.replies),
             broken: count(&self.counters.broken),
             timed_out: count(&self.counters.timed_out),
             queue_full: count(&self.counters.queue_full),
-            malformed: count(&self.counters.malformed),
             latency: self.latency.lock().latency(),
         }
-    }
-}
-
-impl PeerPool {
-    pub fn present(&self) {
-        self.ping_all();
     }
 }

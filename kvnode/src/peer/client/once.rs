@@ -24,7 +24,7 @@ const REQUEST_ID: u64 = 0;
 
 /// The failure of a request over a temporary connection.
 #[derive(Debug, thiserror::Error)]
-pub enum RequestAddressError {
+pub(crate) enum RequestAddressError {
     /// The request was not sent.
     #[error(transparent)]
     Dial(#[from] DialError),

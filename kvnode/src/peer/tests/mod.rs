@@ -32,7 +32,7 @@ use super::tls::{PeerPemFiles, PeerTls};
 use super::trust::{ChannelBinding, EXPORTER_LABEL, PeerTrust};
 use super::wire::ConnectionPurpose;
 use super::{CallError, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder, TrafficClass};
-use crate::gossip::keyring::{GossipKey, Keyring};
+use crate::gossip::keyring::Keyring;
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 use certificates::{CertificateAuthority, DEFAULT_CA_VALIDITY, NodeCertificateRequest};
@@ -185,9 +185,7 @@ async fn connect_tls(
 
 /// Builds a keyring with one key for each byte.
 fn keyring(keys: &[u8]) -> Keyring {
-    let mut keyring = Keyring::new(GossipKey::from_bytes([keys[0]; 32]));
-    keys.iter().for_each(|byte| keyring.install(GossipKey::from_bytes([*byte; 32])).expect("room"));
-    keyring
+    Keyring::of_repeated(keys)
 }
 
 fn process() -> ProcessIdentity {

@@ -28,7 +28,7 @@ const IPV6: u8 = 6;
 
 /// The kind of traffic that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum ConnectionPurpose {
+pub(crate) enum ConnectionPurpose {
     /// Requests that clients wait for.
     Clients,
     /// Hints and whole partitions.
@@ -39,7 +39,7 @@ pub enum ConnectionPurpose {
 
 /// A node's description of itself in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Hello {
+pub(crate) struct Hello {
     /// The supported wire versions.
     pub versions: RangeInclusive<u16>,
     /// The node's cluster id; `None` until the node has a ring.
@@ -53,7 +53,7 @@ pub struct Hello {
 
 /// The acceptor's reply to a [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Welcome {
+pub(crate) enum Welcome {
     /// The handshake is accepted, and requests may follow.
     Accepted {
         /// The negotiated wire version.
@@ -69,7 +69,7 @@ pub enum Welcome {
 
 /// The reason that a connection was refused after TLS. Retries fail until the cause is removed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum HelloRefusal {
+pub(crate) enum HelloRefusal {
     /// No wire version in common.
     #[error("it runs {}, and only consecutive releases can share a cluster", describe_release(*versions.end()))]
     Version {
@@ -108,13 +108,14 @@ pub enum HelloRefusal {
     Other { code: u8 },
 }
 
-pub fn encode_hello(out: &mut BytesMut, hello: &Hello) {
+pub(crate) fn encode_hello(out: &mut BytesMut, hello: &Hello) {
     out.put_u32(MAGIC);
     put_body(out, hello);
 }
 
 /// Decodes a hello, ignoring trailing bytes from later releases.
-pub fn decode_hello(bytes: Bytes) -> Result<Hello, Malformed> {
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) fn decode_hello(bytes: Bytes) -> Result<Hello, Malformed> {
     decode_hello_with_proofs(bytes).map(|(hello, _)| hello)
 }
 
@@ -135,7 +136,7 @@ fn decode_proofs(reader: &mut Reader) -> Result<Vec<KeyProof>, Malformed> {
     (0..count).map(|_| reader.array("key proof")).collect()
 }
 
-pub fn encode_welcome(out: &mut BytesMut, welcome: &Welcome) {
+pub(crate) fn encode_welcome(out: &mut BytesMut, welcome: &Welcome) {
     out.put_u32(MAGIC);
     match welcome {
         Welcome::Accepted { version, hello, others } => {
@@ -155,7 +156,8 @@ pub fn encode_welcome(out: &mut BytesMut, welcome: &Welcome) {
 }
 
 /// Decodes a welcome, ignoring trailing bytes from later releases.
-pub fn decode_welcome(bytes: Bytes) -> Result<Welcome, Malformed> {
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) fn decode_welcome(bytes: Bytes) -> Result<Welcome, Malformed> {
     decode_welcome_with_proofs(bytes).map(|(welcome, _)| welcome)
 }
 

@@ -13,7 +13,7 @@ mod proposal;
 mod record;
 mod reply;
 mod request;
-pub mod update;
+pub(crate) mod update;
 
 #[cfg(test)]
 mod tests;
@@ -23,19 +23,19 @@ use std::ops::RangeInclusive;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use protocol::reader::ReadError;
 
-pub use hello::{
-    ConnectionPurpose, Hello, HelloRefusal, Welcome, decode_hello, decode_welcome, encode_hello, encode_welcome,
-};
+pub(crate) use hello::{ConnectionPurpose, Hello, HelloRefusal, Welcome, encode_hello, encode_welcome};
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use hello::{decode_hello, decode_welcome};
 pub(crate) use hello::{decode_hello_with_proofs, decode_welcome_with_proofs, encode_proofs};
-pub use reply::{decode_reply, encode_reply};
-pub use request::{decode_request, encode_request};
+pub(crate) use reply::{decode_reply, encode_reply};
+pub(crate) use request::{decode_request, encode_request};
 
 type Reader = protocol::reader::Reader<Bytes, Malformed>;
 
 /// The newest wire version that this release supports.
-pub const WIRE_VERSION: u16 = 5;
+pub(crate) const WIRE_VERSION: u16 = 5;
 /// The oldest supported version: that of the previous release.
-pub const OLDEST_WIRE_VERSION: u16 = 5;
+pub(crate) const OLDEST_WIRE_VERSION: u16 = 5;
 
 /// Names the release whose newest wire version is `version`.
 pub(crate) fn describe_release(version: u16) -> &'static str {
@@ -50,7 +50,7 @@ pub(crate) fn describe_release(version: u16) -> &'static str {
 
 /// Returns the newest version that both ends support, if any.
 #[must_use]
-pub fn negotiate_version(theirs: &RangeInclusive<u16>) -> Option<u16> {
+pub(crate) fn negotiate_version(theirs: &RangeInclusive<u16>) -> Option<u16> {
     let newest = WIRE_VERSION.min(*theirs.end());
     (newest >= OLDEST_WIRE_VERSION && theirs.contains(&newest)).then_some(newest)
 }
@@ -58,7 +58,7 @@ pub fn negotiate_version(theirs: &RangeInclusive<u16>) -> Option<u16> {
 /// A message could not be decoded. It had no effect, and its connection must be closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {what}")]
-pub struct Malformed {
+pub(crate) struct Malformed {
     /// The invalid part of the message.
     pub what: &'static str,
 }
@@ -72,7 +72,7 @@ impl From<ReadError> for Malformed {
 /// A message exceeds a limit of the wire format and was not sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{what} is too large for a peer message")]
-pub struct TooLarge {
+pub(crate) struct TooLarge {
     /// The part that is too large.
     pub what: &'static str,
 }

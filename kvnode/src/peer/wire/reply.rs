@@ -81,7 +81,7 @@ fn failure_kind(number: u8) -> Option<FailureKind> {
 }
 
 /// Appends a reply. On error `out` holds a partial message, which the caller must truncate.
-pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarge> {
+pub(crate) fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarge> {
     match reply {
         PeerReply::Register(reply) => return put_replica_reply(out, reply),
         PeerReply::Many(replies) => return put_reply_batch(out, replies),
@@ -116,7 +116,7 @@ pub fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), TooLarg
 }
 
 /// Decodes a reply, and rejects trailing bytes.
-pub fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
+pub(crate) fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
     decode_all(body, |reader| match reader.u8("reply tag")? {
         MANY => decode_reply_batch(reader),
         FORWARD_GOT => decode_optional_record(reader).map(|record| PeerReply::Forward(ForwardReply::Got(record))),

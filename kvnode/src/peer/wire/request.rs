@@ -48,7 +48,7 @@ const REPORT_CHANGED: u8 = 30;
 const PARTITION_BYTES: usize = 2;
 
 /// Appends a request. On error `out` holds a partial message, which the caller must truncate.
-pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), TooLarge> {
+pub(crate) fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), TooLarge> {
     match request {
         PeerRequest::Register { epoch, request } => put_replica_request(out, *epoch, request),
         PeerRequest::Many(requests) => put_request_batch(out, requests),
@@ -109,7 +109,7 @@ pub fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Result<(), T
 }
 
 /// Decodes a request, and rejects trailing bytes.
-pub fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
+pub(crate) fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
     decode_all(body, |reader| match reader.u8("request tag")? {
         tag @ (READ | READ_VERSION | LATEST_VERSION | WRITE | PREPARE | ACCEPT | DECIDE) => {
             decode_replica_request(reader, tag).map(|(epoch, request)| PeerRequest::Register { epoch, request })

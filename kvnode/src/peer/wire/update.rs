@@ -42,7 +42,7 @@ const MARK_BYTES: usize = 12;
 
 /// A write that goes through its key's queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum QueuedWrite {
+pub(crate) enum QueuedWrite {
     /// A conditional write.
     Change(CasWrite),
     Update(AtomicUpdate),
@@ -75,7 +75,7 @@ impl QueuedWrite {
 
 /// A write that is forwarded to the replica that owns its key's queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ForwardedWrite {
+pub(crate) struct ForwardedWrite {
     /// The deadline, in microseconds of the sender's wall clock.
     pub until: u64,
     /// The epoch under which the replica was chosen.
@@ -88,7 +88,7 @@ pub struct ForwardedWrite {
 
 /// A request or a reply about atomic updates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum UpdateMessage {
+pub(crate) enum UpdateMessage {
     /// Asks the replica to coordinate a write.
     Run(ForwardedWrite),
     /// To `Run`: the result, and the replicas that hold it.
@@ -106,7 +106,7 @@ pub enum UpdateMessage {
 impl UpdateMessage {
     /// Encodes the message. The `TIMED_` and `MARKED_` tags announce appended fields, which hold the times at which
     /// requests were issued. Without those fields, a message keeps its older tag and layout.
-    pub fn encode(&self) -> Result<Bytes, TooLarge> {
+    pub(crate) fn encode(&self) -> Result<Bytes, TooLarge> {
         let mut bytes = BytesMut::with_capacity(128);
         let out = &mut bytes;
 
@@ -135,7 +135,7 @@ impl UpdateMessage {
 
     /// Decodes a message, and rejects trailing bytes. A `TIMED_` or `MARKED_` message has the layout of the plain one,
     /// followed by the times at which requests were issued.
-    pub fn decode(body: Bytes) -> Result<Self, Malformed> {
+    pub(crate) fn decode(body: Bytes) -> Result<Self, Malformed> {
         let what = "update message";
         decode_all(body, |reader| match reader.u8(what)? {
             tag @ (RUN | TIMED_RUN) => {

@@ -26,7 +26,7 @@ use crate::storage::integrity::tally::{HeadChange, NO_HEAD};
 use crate::storage::integrity::totals::RecordTotals;
 use crate::storage::read::digests::StampChange;
 use crate::storage::read::summary::{self, HeadSummary};
-pub use vote::VoteCutoff;
+pub(crate) use vote::VoteCutoff;
 pub(in crate::storage) use vote::{DecidingVote, Vote, VoteRequest};
 
 /// The result of adding a change to the batch.

@@ -16,7 +16,7 @@ use crate::storage::format::{counter, keyspace};
 
 /// A summary of the hints stored for one target node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct HintCount {
+pub(crate) struct HintCount {
     /// The number of hints awaiting delivery.
     pub count: u64,
     /// The stored size of the hints awaiting delivery.
@@ -29,7 +29,7 @@ pub struct HintCount {
 
 /// A page of one target's hints, ordered by partition and key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct HintPage {
+pub(crate) struct HintPage {
     pub hints: Vec<(PartitionId, Key, Record)>,
     /// Number of newly found corrupt hints that were skipped.
     pub damaged: u64,

@@ -41,12 +41,13 @@ struct State {
 
 impl MemoryStore {
     #[must_use]
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// Discards unsynced data, except the first `survivors` units (joined batches or single changes).
-    pub fn cut_power(&self, survivors: usize) {
+    #[cfg(test)]
+    pub(crate) fn cut_power(&self, survivors: usize) {
         let mut state = self.inner.state.lock();
         while state.unsynced.len() > survivors {
             let undo_newest = state.unsynced.pop().unwrap_or_default();
@@ -61,40 +62,47 @@ impl MemoryStore {
     }
 
     /// Blocks syncs while `hold` is set.
-    pub fn hold_syncs(&self, hold: bool) {
+    #[cfg(test)]
+    pub(crate) fn hold_syncs(&self, hold: bool) {
         self.inner.state.lock().hold_syncs = hold;
         self.inner.released.notify_all();
     }
 
     /// Makes syncs fail, without persisting anything, while `fail` is set.
-    pub fn fail_syncs(&self, fail: bool) {
+    #[cfg(test)]
+    pub(crate) fn fail_syncs(&self, fail: bool) {
         self.inner.state.lock().fail_syncs = fail;
     }
 
     /// Simulates a full disk while `full` is set.
-    pub fn fill(&self, full: bool) {
+    #[cfg(test)]
+    pub(crate) fn fill(&self, full: bool) {
         self.inner.state.lock().full = full;
     }
 
     /// Makes reopens fail with `reason`, or succeed again with `None`.
-    pub fn refuse_reopens(&self, reason: Option<Error>) {
+    #[cfg(test)]
+    pub(crate) fn refuse_reopens(&self, reason: Option<Error>) {
         self.inner.state.lock().refuse_reopens = reason;
     }
 
     /// Number of syncs that succeeded.
     #[must_use]
-    pub fn syncs(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn syncs(&self) -> u64 {
         self.inner.state.lock().syncs
     }
 
     /// Number of rows.
     #[must_use]
-    pub fn row_count(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn row_count(&self) -> usize {
         self.inner.state.lock().rows.len()
     }
 
     /// Deletes the rows that match `choose`, and returns their number.
-    pub fn lose(&self, choose: impl Fn(&[u8]) -> bool) -> usize {
+    #[cfg(test)]
+    pub(crate) fn lose(&self, choose: impl Fn(&[u8]) -> bool) -> usize {
         let mut state = self.inner.state.lock();
         let before = state.rows.len();
         state.rows.retain(|row, _| !choose(row));
@@ -103,7 +111,8 @@ impl MemoryStore {
 
     /// Flips bit number `bit`, modulo the length, in each nonempty value whose row matches `choose`. Returns the number
     /// of damaged rows.
-    pub fn damage(&self, bit: usize, choose: impl Fn(&[u8]) -> bool) -> usize {
+    #[cfg(test)]
+    pub(crate) fn damage(&self, bit: usize, choose: impl Fn(&[u8]) -> bool) -> usize {
         let mut state = self.inner.state.lock();
         let mut damaged = 0;
         for (row, value) in &mut state.rows {

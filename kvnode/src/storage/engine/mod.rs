@@ -8,7 +8,7 @@
 pub(super) mod engine_copies;
 pub(super) mod engine_dir;
 pub(super) mod fjall;
-pub mod memory;
+pub(crate) mod memory;
 pub(super) mod on_disk;
 pub(super) mod sled;
 
@@ -17,10 +17,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 /// Rows in order, from [`Store::scan`]; each step may fail.
-pub type Rows<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), Error>> + 'a>;
+pub(crate) type Rows<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), Error>> + 'a>;
 
 /// An ordered key-value storage engine.
-pub trait Store: Send + Sync + 'static {
+pub(crate) trait Store: Send + Sync + 'static {
     /// Returns a row's value, even if it is not yet synced.
     fn get(&self, row: &[u8]) -> Result<Option<Bytes>, Error>;
 
@@ -53,7 +53,7 @@ pub trait Store: Send + Sync + 'static {
 
 /// Where [`Store::peek`] found a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ValueSource {
+pub(crate) enum ValueSource {
     /// The value came from the engine, so it may be corrupt.
     Engine,
     /// In a table of the log: this process wrote it, or has verified the checksum of its entry.
@@ -62,7 +62,7 @@ pub enum ValueSource {
 
 /// A storage engine error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// No space left on the device.
     #[error("no space left on the device")]
     Full,
@@ -89,7 +89,7 @@ pub(super) enum LoggedChange {
 
 /// A list of row changes. If a row is changed twice, the later change wins.
 #[derive(Debug, Clone, Default)]
-pub struct Batch {
+pub(crate) struct Batch {
     changes: Vec<(Bytes, Option<Bytes>)>,
     bytes: usize,
     joined: bool,
@@ -101,49 +101,49 @@ impl Batch {
     }
 
     /// Sets a row.
-    pub fn put(&mut self, row: Bytes, value: Bytes) {
+    pub(crate) fn put(&mut self, row: Bytes, value: Bytes) {
         self.bytes += row.len() + value.len();
         self.changes.push((row, Some(value)));
     }
 
     /// Sets a row before all other changes: a crash that leaves any of them leaves this one too.
-    pub fn put_first(&mut self, row: Bytes, value: Bytes) {
+    pub(crate) fn put_first(&mut self, row: Bytes, value: Bytes) {
         self.bytes += row.len() + value.len();
         self.changes.insert(0, (row, Some(value)));
     }
 
     /// Removes a row; absent rows may be removed.
-    pub fn remove(&mut self, row: Bytes) {
+    pub(crate) fn remove(&mut self, row: Bytes) {
         self.bytes += row.len();
         self.changes.push((row, None));
     }
 
     /// Makes the batch atomic. Otherwise a crash may keep only a prefix of its changes, which is cheaper and sufficient
     /// for unrelated rows.
-    pub fn join(&mut self) {
+    pub(crate) fn join(&mut self) {
         self.joined = true;
     }
 
     /// Whether a crash must leave all of its changes or none.
     #[must_use]
-    pub fn is_joined(&self) -> bool {
+    pub(crate) fn is_joined(&self) -> bool {
         self.joined
     }
 
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.changes.is_empty()
     }
 
     /// The total size of the batch's rows and values, in bytes.
     #[must_use]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// The changes in the order they were made.
     #[must_use]
-    pub fn into_changes(self) -> Vec<(Bytes, Option<Bytes>)> {
+    pub(crate) fn into_changes(self) -> Vec<(Bytes, Option<Bytes>)> {
         self.changes
     }
 }

@@ -23,7 +23,7 @@ impl Storage {
     /// Keeps a record for a target that missed it; durable with the next sync. If the target's hints exceed their size
     /// or age limit, or the queue is full, the partition is marked dirty instead, so that all of it is pushed to the
     /// target later. A store that is failed or closed keeps nothing.
-    pub fn add_hint(&self, target: NodeId, partition: PartitionId, key: &Key, record: &Record) {
+    pub(crate) fn add_hint(&self, target: NodeId, partition: PartitionId, key: &Key, record: &Record) {
         let hint = encode(keyspace::hint_row(target, partition, key), record);
         let queued = hint.and_then(|record| {
             let operation = QueuedOperation { mutation: Mutation::Hint { target, partition, record }, done: None };
@@ -36,7 +36,7 @@ impl Storage {
 
     /// Returns the target's next hints after `after`: up to `limit`, and about 3 MiB at most. A corrupt hint is skipped
     /// and its partition marked dirty once, so that a full push still delivers the record.
-    pub fn hints(
+    pub(crate) fn hints(
         &self,
         target: NodeId,
         after: Option<&(PartitionId, Key)>,
@@ -82,13 +82,13 @@ impl Storage {
     }
 
     /// Counts hints that their target refused one by one, for [`Statistics::refused_hints`].
-    pub fn count_refused_hints(&self, refused: u64) {
+    pub(crate) fn count_refused_hints(&self, refused: u64) {
         self.shared().counters.refused_hints.fetch_add(refused, Ordering::Relaxed);
     }
 
     /// Removes hints that were delivered, unless a higher stamp has replaced them. Dropped under overload: they are
     /// then delivered again, which is harmless.
-    pub fn remove_hints(&self, target: NodeId, delivered: Vec<(PartitionId, Key, Stamp)>) {
+    pub(crate) fn remove_hints(&self, target: NodeId, delivered: Vec<(PartitionId, Key, Stamp)>) {
         let rows = delivered.into_iter();
         let delivered = rows.map(|(partition, key, stamp)| (keyspace::hint_row(target, partition, &key), stamp));
         self.submit(Mutation::RemoveHints { target, delivered: delivered.collect() }, None);
@@ -97,7 +97,7 @@ impl Storage {
     /// Returns each target's hint counts as of the last sync. Known corrupt hints are excluded, as they cannot be
     /// delivered.
     #[must_use]
-    pub fn hint_counts(&self) -> BTreeMap<NodeId, HintCount> {
+    pub(crate) fn hint_counts(&self) -> BTreeMap<NodeId, HintCount> {
         let ledger = self.shared().ledger.lock();
         let corrupt_hints = self.shared().corrupt_hints.lock();
 
@@ -116,7 +116,7 @@ impl Storage {
     /// Clears a partition's dirty mark, unless the target was marked again since [`HintCount::marks`] was read before
     /// the push. That preserves the mark for a hint dropped during the push. Durable with the next sync.
     /// Dropped under overload: the partition is then pushed again, which is harmless.
-    pub fn clear_dirty(&self, target: NodeId, partition: PartitionId, marks: u64) {
+    pub(crate) fn clear_dirty(&self, target: NodeId, partition: PartitionId, marks: u64) {
         self.submit(Mutation::ClearDirty { target, partition, marks }, None);
     }
 }

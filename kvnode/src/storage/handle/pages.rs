@@ -35,7 +35,7 @@ impl Storage {
     }
 
     /// Like [`Storage::scan`], but `page` can also limit the bytes, and leave out tombstones and expired values.
-    pub fn scan_page(
+    pub(crate) fn scan_page(
         &self,
         partitions: &[PartitionId],
         start: &[u8],
@@ -49,19 +49,29 @@ impl Storage {
 
     /// Returns one page of a partition, with values, for repairing another replica. Corrupt records are counted and
     /// skipped, so that they do not block the records after them.
-    pub fn scan_intact(&self, partition: PartitionId, start: &[u8], limit: usize) -> Result<ScanPage, ReadError> {
+    pub(crate) fn scan_intact(
+        &self,
+        partition: PartitionId,
+        start: &[u8],
+        limit: usize,
+    ) -> Result<ScanPage, ReadError> {
         self.scan_with_values(RowKind::Records, &[partition], start, limit, OnCorrupt::Skip)
     }
 
     /// Returns one page of votes, encoded as records, for [`Storage::take_over_votes`].
-    pub fn scan_votes(&self, partitions: &[PartitionId], start: &[u8], limit: usize) -> Result<ScanPage, ReadError> {
+    pub(crate) fn scan_votes(
+        &self,
+        partitions: &[PartitionId],
+        start: &[u8],
+        limit: usize,
+    ) -> Result<ScanPage, ReadError> {
         self.scan_with_values(RowKind::Votes, partitions, start, limit, OnCorrupt::Fail)
     }
 
     /// Like [`Storage::scan`], but a corrupt record appears as a tombstone with the zero stamp. An unreadable block
     /// appears as an empty value with that stamp, and stands for all keys after the previous one of its partition, up
     /// to its own.
-    pub fn scan_marking_corrupt(
+    pub(crate) fn scan_marking_corrupt(
         &self,
         partitions: &[PartitionId],
         start: &[u8],
@@ -76,7 +86,7 @@ impl Storage {
     }
 
     /// Like [`Storage::scan_votes`], with the markers of [`Storage::scan_marking_corrupt`].
-    pub fn scan_votes_marking_corrupt(
+    pub(crate) fn scan_votes_marking_corrupt(
         &self,
         partitions: &[PartitionId],
         start: &[u8],
@@ -101,13 +111,13 @@ impl Storage {
 
     /// Returns a partition's digest, including records that are not durable yet. After an open, the first calls each
     /// scan a few records and return `None`. Blocks on disk I/O.
-    pub fn digest(&self, partition: PartitionId) -> Result<Option<PartitionDigest>, ReadError> {
+    pub(crate) fn digest(&self, partition: PartitionId) -> Result<Option<PartitionDigest>, ReadError> {
         digests::advance_digest_scan(self.shared(), partition)
     }
 
     /// Merges another replica's Paxos votes, and calls `done` once they are durable. The value of each record is the
     /// encoded acceptor state of its key. If one is malformed, nothing is merged.
-    pub fn take_over_votes(
+    pub(crate) fn take_over_votes(
         &self,
         votes: Vec<(PartitionId, Key, Record)>,
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
@@ -134,7 +144,7 @@ impl Storage {
 
     /// Whether a partition certainly has neither records nor votes. Reads the disk.
     #[must_use]
-    pub fn is_empty(&self, partition: PartitionId) -> bool {
+    pub(crate) fn is_empty(&self, partition: PartitionId) -> bool {
         self.heads(partition).next().is_none()
     }
 
@@ -147,7 +157,7 @@ impl Storage {
 
     /// Removes up to `limit` records and votes of a partition that this node no longer holds. Once that is durable,
     /// `done` receives whether more may remain. Blocks on disk I/O.
-    pub fn forget(
+    pub(crate) fn forget(
         &self,
         partition: PartitionId,
         limit: usize,
@@ -175,7 +185,7 @@ impl Storage {
     }
 
     /// Calls `done` once all previously accepted writes and hints are durable.
-    pub fn settle(&self, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
+    pub(crate) fn settle(&self, done: impl FnOnce(Result<(), WriteError>) + Send + 'static) {
         self.submit(Mutation::Barrier, Some(Box::new(done)));
     }
 }

@@ -30,7 +30,7 @@ pub(crate) enum KeyChange {
 
 impl Storage {
     /// Accepts `proposal`, or prepares the ballot if it is `None`. Calls `done` once the vote is durable.
-    pub fn vote(
+    pub(crate) fn vote(
         &self,
         partition: PartitionId,
         key: &Key,

@@ -268,27 +268,10 @@ impl Storage {
         }
     }
 
-    /// Scans `limit` records from `start` and replaces the values that expired by the given wall time with tombstones.
-    /// Calls `done` once that is durable. Blocks on disk I/O.
-    pub fn reclaim_expired(
-        &self,
-        partition: PartitionId,
-        start: &[u8],
-        limit: usize,
-        expired_by: u64,
-        done: impl FnOnce(Result<ExpiryScan, WriteError>) + Send + 'static,
-    ) {
-        self.sweep(Sweep::ExpiredValues { expired_by }, partition, start, limit, move |page| {
-            done(page.map(|page| {
-                let has_values_expiring_later = page.postponed > 0;
-                ExpiryScan { last: page.last, ending: has_values_expiring_later }
-            }));
-        });
-    }
-
     /// Scans `limit` records from `start` and removes the tombstones that the predicate allows, unless they have newer
     /// votes. Once that is durable, `done` receives the last key if more may follow. Blocks on disk I/O.
-    pub fn drop_tombstones(
+    #[cfg(test)]
+    pub(crate) fn drop_tombstones(
         &self,
         partition: PartitionId,
         start: &[u8],
@@ -306,13 +289,4 @@ impl Storage {
             move |page| done(page.map(|page| page.last)),
         );
     }
-}
-
-/// The result of one scan for expired values.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ExpiryScan {
-    /// The last key scanned, if more may follow.
-    pub last: Option<Key>,
-    /// Whether the scan saw values that will expire later.
-    pub ending: bool,
 }

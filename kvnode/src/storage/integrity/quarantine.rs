@@ -31,7 +31,7 @@ const MAX_REASON_BYTES: usize = 4096;
 
 /// A quarantined store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QuarantinedStore {
+pub(crate) struct QuarantinedStore {
     /// Time of the quarantine in RFC 3339, such as `2026-01-31T12:00:00Z`.
     pub at: String,
     /// The reason that the store was not trusted.

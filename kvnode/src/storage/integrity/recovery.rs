@@ -31,7 +31,7 @@ const REOPEN_RETRY_DELAY: Duration = Duration::from_millis(250);
 impl Storage {
     /// Like [`Storage::open`], but quarantines a corrupt or [distrusted](Storage::distrust) store and opens an empty
     /// one instead. [`Storage::quarantined`] reports this from then on.
-    pub fn open_or_quarantine(config: StorageConfig) -> Result<Self, OpenError> {
+    pub(crate) fn open_or_quarantine(config: StorageConfig) -> Result<Self, OpenError> {
         let first_attempt = Self::open(config.clone());
         let is_on_disk = !matches!(config.engine, Engine::Memory(_));
         let may_need_quarantine = is_on_disk && matches!(first_attempt, Err(OpenError::Damaged { .. }));
@@ -54,7 +54,7 @@ impl Storage {
 
     /// Returns whether the disk has room for a second store of this size, since a quarantined one keeps its space.
     #[must_use]
-    pub fn has_room_for_another(&self) -> bool {
+    pub(crate) fn has_room_for_another(&self) -> bool {
         let shared = self.shared();
         let needed_bytes = shared.store.size_on_disk().saturating_add(MIN_SPACE_FOR_CORRUPTION_CHECK.most_bytes);
 
@@ -66,7 +66,7 @@ impl Storage {
 
     /// Runs [`Storage::open_or_quarantine`] on a new thread, so that the caller can handle signals. Exiting in the
     /// meantime is equivalent to a kill, which a store survives.
-    pub fn open_in_background(
+    pub(crate) fn open_in_background(
         config: StorageConfig,
         done: impl FnOnce(Result<Self, OpenError>) + Send + 'static,
     ) -> std::io::Result<()> {

@@ -95,7 +95,7 @@ impl AppliedState {
 
 /// The result of a completed scrub.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ScrubReport {
+pub(crate) struct ScrubReport {
     /// Records, hints and documents read.
     pub heads: u64,
     /// Number of heads that fail a checksum. All requests for them are refused.
@@ -105,7 +105,7 @@ pub struct ScrubReport {
 }
 
 /// A running scrub, from [`crate::storage::Storage::scrub`]. Starting a new one cancels it.
-pub struct Scrub {
+pub(crate) struct Scrub {
     shared: Arc<SharedStore>,
     number: u64,
     ranges: std::vec::IntoIter<keyspace::RowRange>,
@@ -143,7 +143,7 @@ impl Scrub {
 
     /// Scrubs the next few heads, and returns the result once all are done. Blocks on disk I/O. An error ends the
     /// scrub: the engine found corruption, the store was closed or reopened, or a newer scrub started.
-    pub fn step(&mut self) -> Result<Option<ScrubReport>, ReadError> {
+    pub(crate) fn step(&mut self) -> Result<Option<ScrubReport>, ReadError> {
         let Some((start, end)) = self.range.take() else { return self.compare().map(Some) };
         let rows = self.sum_next_heads(&start, &end)?;
         self.range = match rows.last() {

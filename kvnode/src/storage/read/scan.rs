@@ -56,7 +56,7 @@ pub struct PageOptions {
 impl PageOptions {
     /// Creates options for a page of all records, including tombstones.
     #[must_use]
-    pub fn new(limit: usize, with_values: bool) -> Self {
+    pub(crate) fn new(limit: usize, with_values: bool) -> Self {
         Self { limit, max_bytes: MAX_PAGE_BYTES, with_values, live_at: None }
     }
 }

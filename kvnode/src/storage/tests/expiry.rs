@@ -3,7 +3,8 @@
 use super::*;
 use crate::storage::engine::{Batch, Store};
 use crate::storage::format::keyspace;
-use crate::storage::{ExpiryScan, Sweep, VoteCutoff};
+use crate::storage::handle::SweptPage;
+use crate::storage::{Sweep, VoteCutoff};
 use protocol::id::EpochNumber;
 use protocol::register::acceptor::{Ballot, OperationId, Proposal};
 use protocol::register::gc_horizon::GcHorizon;
@@ -13,9 +14,9 @@ fn expiring_value(time: u64, length: usize, expires_at: u64) -> Record {
     Record { stamp: stamp(time), content: Content::Value(value) }
 }
 
-fn reclaim_expired(storage: &Storage, ended_by: u64) -> ExpiryScan {
+fn reclaim_expired(storage: &Storage, expired_by: u64) -> SweptPage {
     let (sender, receiver) = channel();
-    storage.reclaim_expired(PARTITION, &[], 100, ended_by, move |outcome| sender.send(outcome).unwrap_or_default());
+    storage.sweep(Sweep::ExpiredValues { expired_by }, PARTITION, &[], 100, move |page| drop(sender.send(page)));
     receiver.recv_timeout(COMPLETION_TIMEOUT).expect("a completion").expect("emptied")
 }
 
@@ -32,7 +33,8 @@ fn expired_value_becomes_tombstone_and_renewed_one_stays() {
         ] {
             write(&storage, key, &record).expect("written");
         }
-        assert_eq!(reclaim_expired(&storage, u64::MAX / 2), ExpiryScan { last: None, ending: true });
+        let page = reclaim_expired(&storage, u64::MAX / 2);
+        assert_eq!((page.last, page.postponed), (None, 1));
         drop(storage);
 
         let storage = open();

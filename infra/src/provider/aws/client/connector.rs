@@ -30,7 +30,7 @@ const MAX_CA_BUNDLE_BYTES: u64 = 16 << 20;
 
 /// A request that was sent to AWS.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LoggedCall {
+pub(crate) struct LoggedCall {
     /// The time of the request, measured from the creation of the AWS clients.
     pub at: Duration,
     /// The action, for example `CreateVpc`; for S3 the method and path.
@@ -47,12 +47,6 @@ impl CallLog {
         if calls.len() < MAX_LOGGED_CALLS {
             calls.push(call);
         }
-    }
-
-    /// Returns a copy of the logged calls.
-    #[must_use]
-    pub fn calls(&self) -> Vec<LoggedCall> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the number of logged calls.

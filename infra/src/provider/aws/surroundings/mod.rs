@@ -63,7 +63,10 @@ pub async fn take_snapshot(
 ///
 /// # Errors
 /// See [`take_snapshot`].
-pub async fn read_surroundings(clients: &AwsClients, observed: &ObservedCluster) -> Result<Surroundings, CloudFailure> {
+pub(crate) async fn read_surroundings(
+    clients: &AwsClients,
+    observed: &ObservedCluster,
+) -> Result<Surroundings, CloudFailure> {
     // Without the VPCs' ids, the queries would find nothing, and the surroundings would wrongly look empty.
     if let Some(vpc_denial) = observed.unseen.iter().find(|unseen| unseen.kinds.contains(&Kind::Vpc)) {
         return Ok(all_unreadable(&vpc_denial.action, &vpc_denial.reason));

@@ -55,7 +55,8 @@ pub struct AllGroups {
 ///
 /// # Errors
 /// See [`ReadError`].
-pub fn read_all_groups(text: &str) -> Result<AllGroups, ReadError> {
+#[cfg(test)]
+pub(crate) fn read_all_groups(text: &str) -> Result<AllGroups, ReadError> {
     read_all_groups_with_source(text, &[])
 }
 

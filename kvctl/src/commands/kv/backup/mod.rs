@@ -2,7 +2,7 @@
 //!
 //! The work is done by `cluster::backup`.
 
-pub mod restore;
+pub(crate) mod restore;
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;

@@ -69,7 +69,7 @@ struct RestorePreviewJson<'a> {
 ///
 /// # Errors
 /// The backup is corrupt, truncated or ambiguous (exit 13, nothing was changed), or the cluster rejects the writes.
-pub async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit, CommandError> {
+pub(crate) async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit, CommandError> {
     let options = RestoreOptions {
         from: restore.from.clone(),
         overwrite: restore.overwrite,

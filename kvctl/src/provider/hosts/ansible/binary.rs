@@ -12,7 +12,7 @@ use super::Error;
 use crate::provider::external_tool::{self, MAX_VERSION_BYTES, is_at_least};
 
 /// The minimum version of ansible-core, which is the one in Debian 12.
-pub const MIN_VERSION: &str = "2.14";
+pub(crate) const MIN_VERSION: &str = "2.14";
 const MIN_VERSION_PARTS: (u64, u64) = (2, 14);
 const NAME: &str = "ansible-playbook";
 /// Timeout of `--version`. Python loads a few hundred files, which is slow on a busy machine.
@@ -37,7 +37,7 @@ const REMOVED_ENV_VARS: [&str; 14] = [
 
 /// An `ansible-playbook` binary of a supported version.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AnsibleBinary {
+pub(crate) struct AnsibleBinary {
     path: PathBuf,
     version: String,
 }
@@ -47,7 +47,7 @@ impl AnsibleBinary {
     ///
     /// # Errors
     /// The binary is missing, cannot be run, or is too old.
-    pub async fn find(named: Option<&Path>, search_path: &[PathBuf]) -> Result<Self, Error> {
+    pub(crate) async fn find(named: Option<&Path>, search_path: &[PathBuf]) -> Result<Self, Error> {
         let path = external_tool::locate(NAME, named, search_path).map_err(|named| Error::NoProgram { named })?;
         let mut binary = Self { path, version: String::new() };
         binary.version = binary.query_version().await?;
@@ -79,7 +79,8 @@ impl AnsibleBinary {
 
     /// Returns the version, for example `2.19.4`.
     #[must_use]
-    pub fn version(&self) -> &str {
+    #[cfg(test)]
+    pub(crate) fn version(&self) -> &str {
         &self.version
     }
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 /// One line of Ansible's output.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase")]
-pub enum AnsibleEvent {
+pub(crate) enum AnsibleEvent {
     /// A play begins.
     Play { name: String },
     /// A host begins a task.
@@ -40,7 +40,7 @@ pub enum AnsibleEvent {
 /// How a task ended on a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum TaskStatus {
+pub(crate) enum TaskStatus {
     /// The task succeeded without changing anything.
     Ok,
     Changed,
@@ -53,7 +53,7 @@ pub enum TaskStatus {
 
 /// One host's task counts, by result.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-pub struct TaskCounts {
+pub(crate) struct TaskCounts {
     /// Successful tasks, including those in `changed`.
     pub ok: u32,
     pub changed: u32,
@@ -65,7 +65,7 @@ pub struct TaskCounts {
 
 impl AnsibleEvent {
     #[must_use]
-    pub fn parse(line: &str) -> Self {
+    pub(crate) fn parse(line: &str) -> Self {
         serde_json::from_str(line).unwrap_or_else(|_| Self::Text { line: line.to_owned() })
     }
 }

@@ -11,16 +11,16 @@ mod sources;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use binary::{AnsibleBinary, MIN_VERSION};
-pub use events::{AnsibleEvent, TaskCounts, TaskStatus};
-pub use run::{AnsibleWorkspace, HostFailure, Playbook, PlaybookResult};
+pub(crate) use binary::{AnsibleBinary, MIN_VERSION};
+pub(crate) use events::{AnsibleEvent, TaskCounts, TaskStatus};
+pub(crate) use run::{AnsibleWorkspace, HostFailure, Playbook, PlaybookResult};
 
 use crate::provider::external_tool::search_location;
 use crate::state;
 
 /// A failure to find or run Ansible.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// Ansible was not found. Nothing was changed.
     #[error("ansible-playbook was not found {}", search_location(named.as_deref()))]
     NoProgram {

@@ -26,14 +26,14 @@ const MAX_LINE_BYTES: usize = 16 * 1024 * 1024;
 /// The playbooks and inventory in a cluster's directory. They can be deleted at any time: the next command recreates
 /// them.
 #[derive(Debug, Clone)]
-pub struct AnsibleWorkspace {
+pub(crate) struct AnsibleWorkspace {
     dir: PathBuf,
     binary: AnsibleBinary,
 }
 
 /// A playbook to run.
 #[derive(Debug, Clone)]
-pub struct Playbook<'a> {
+pub(crate) struct Playbook<'a> {
     /// The file name, for example `bootstrap.yml`.
     pub name: &'static str,
     /// The hosts for `--limit`; empty means all hosts.
@@ -48,7 +48,7 @@ pub struct Playbook<'a> {
 
 /// A task that failed on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HostFailure {
+pub(crate) struct HostFailure {
     pub host: String,
     pub task: String,
     /// The failed task's error message.
@@ -57,7 +57,7 @@ pub struct HostFailure {
 
 /// The result of a successful playbook run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PlaybookResult {
+pub(crate) struct PlaybookResult {
     /// Task counts by host.
     pub counts: std::collections::BTreeMap<String, TaskCounts>,
     /// Host and task of everything that was changed, or would be.
@@ -67,7 +67,7 @@ pub struct PlaybookResult {
 impl PlaybookResult {
     /// Whether the playbook changed any host.
     #[must_use]
-    pub fn changed(&self) -> bool {
+    pub(crate) fn changed(&self) -> bool {
         !self.changes.is_empty()
     }
 }
@@ -123,7 +123,7 @@ impl AnsibleWorkspace {
     ///
     /// # Errors
     /// The directory cannot be written.
-    pub fn prepare(dir: &ClusterDir, binary: AnsibleBinary, inventory: &Value) -> Result<Self, Error> {
+    pub(crate) fn prepare(dir: &ClusterDir, binary: AnsibleBinary, inventory: &Value) -> Result<Self, Error> {
         let dir = dir.root().join(WORKSPACE_DIR);
         sources::write(&dir)?;
         write_if_changed(&dir.join(INVENTORY), &format!("{inventory:#}\n"))?;
@@ -134,7 +134,7 @@ impl AnsibleWorkspace {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         playbook: &Playbook<'_>,
         sink: &mut dyn FnMut(&AnsibleEvent),

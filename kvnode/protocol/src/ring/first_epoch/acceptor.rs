@@ -1,7 +1,7 @@
 //! The Paxos acceptor for the first epoch.
 //!
-//! Handling a request only returns a [`Decision`]. The state changes in [`FirstEpochAcceptor::stored`] and
-//! [`FirstEpochAcceptor::adopted`], so if persisting fails, the acceptor is unchanged and no reply is sent.
+//! Handling a request only returns a [`Decision`]. The caller persists it and builds the next acceptor from the stored
+//! state, so if persisting fails, the acceptor is unchanged and no reply is sent.
 
 use std::sync::Arc;
 
@@ -18,9 +18,8 @@ pub struct FirstEpochAcceptor {
     committed: Option<Arc<RingEpoch>>,
 }
 
-/// How to handle one request. Call [`FirstEpochAcceptor::stored`] after `persist`, and [`FirstEpochAcceptor::adopted`]
-/// after `adopt`.
-pub type Decision = paxos::AcceptorDecision<FirstEpochAcceptorState, FirstEpochReply>;
+/// How to handle one request.
+pub(crate) type Decision = paxos::AcceptorDecision<FirstEpochAcceptorState, FirstEpochReply>;
 
 impl FirstEpochAcceptor {
     /// Restores the acceptor from its durable state. `committed` is the node's current epoch, if any.
@@ -31,7 +30,8 @@ impl FirstEpochAcceptor {
 
     /// Returns the durable state. A proposer on this node must start above its `promised` ballot.
     #[must_use]
-    pub fn durable(&self) -> &FirstEpochAcceptorState {
+    #[cfg(test)]
+    pub(crate) fn durable(&self) -> &FirstEpochAcceptorState {
         &self.durable
     }
 
@@ -72,12 +72,14 @@ impl FirstEpochAcceptor {
     }
 
     /// Applies a decision's `persist` state once it is durable.
-    pub fn stored(&mut self, durable: FirstEpochAcceptorState) {
+    #[cfg(test)]
+    pub(crate) fn stored(&mut self, durable: FirstEpochAcceptorState) {
         self.durable = durable;
     }
 
     /// Records that the node has a ring, either committed here or fetched from a peer.
-    pub fn adopted(&mut self, epoch: Arc<RingEpoch>) {
+    #[cfg(test)]
+    pub(crate) fn adopted(&mut self, epoch: Arc<RingEpoch>) {
         self.committed = Some(epoch);
     }
 

@@ -20,7 +20,7 @@ pub struct NextEpochAcceptor {
 }
 
 /// The acceptor's decision on one request, including its reply and any state to persist.
-pub type Decision = paxos::AcceptorDecision<NextEpochAcceptorState, NextEpochReply>;
+pub(crate) type Decision = paxos::AcceptorDecision<NextEpochAcceptorState, NextEpochReply>;
 
 impl NextEpochAcceptor {
     /// Creates the acceptor of a node at epoch `ring`. `stored` is discarded if it concerns an epoch that is already

@@ -17,7 +17,7 @@ use crate::ring::encoding::{DecodeError, Reader};
 use crate::ring::epoch::{MAX_ENCODED_BYTES, RingEpoch};
 
 /// Longest message or state in bytes: an epoch, two ballots and their tags.
-pub const MAX_MESSAGE_BYTES: usize = MAX_ENCODED_BYTES + 64;
+pub(crate) const MAX_MESSAGE_BYTES: usize = MAX_ENCODED_BYTES + 64;
 
 /// Checks the size and the version byte, calls `body` for the fields, and rejects trailing bytes.
 pub(in crate::ring) fn decode<T>(

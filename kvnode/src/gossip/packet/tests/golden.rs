@@ -12,7 +12,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::*;
-use crate::gossip::keyring::{GossipKey, Keyring};
+use crate::gossip::keyring::Keyring;
 
 /// An encrypted datagram from `a1` that pings `b1` and suspects a third node.
 const PING: &str = "0172cd6e8422c407fb0707070707070707070707070707070707070707070707079c2c88e8bdca48740ae97019ac12e9a4fdac916b1374290bf85dddac8bf1a04d7a33ce67b6ae8f8b99d8ebe2a06c133ddd64ad93627b7705aa09666020b6ddfa465cd9ab7272dbbeecfb7031abcb20d5cc71b561f718ec037412c9a0081277749876cc6756b72302f69997f6ea64cc77d782dd81ce6504b9258e6bba794148c06efa3d9afba639aa9bc1534298741623417ee90caf894a27d18e81d1e5c641e0bea7142cb8365cb2c0d7466950b244c3887749cfad7d91";
@@ -39,7 +39,7 @@ fn node(random: &mut StdRng) -> Membership {
 
 #[test]
 fn frozen_ping_gets_compatible_ack() {
-    let keyring = Keyring::new(GossipKey::from_bytes([1; 32]));
+    let keyring = Keyring::of_repeated(&[1]);
     let packet = decode(&keyring.open(&bytes(PING)).expect("sealed by the same key")).expect("a packet");
     assert_eq!((&*packet.sender, packet.updates.len()), (&plain_member(), 1));
     let (mut random, mut out) = (StdRng::seed_from_u64(1), Vec::new());

@@ -6,7 +6,6 @@ use std::collections::HashMap;
 use protocol::membership::member::MemberAddresses;
 
 use super::*;
-use crate::gossip::keyring::GossipKey;
 
 type Directory = Arc<Mutex<HashMap<String, GossipHandle>>>;
 
@@ -52,7 +51,7 @@ async fn start(number: u8, key: u8, seed: Option<&GossipNode>, directory: &Direc
         Box::pin(async move { target.and_then(|target| target.handle_exchange(&request).ok()) })
     });
     let seeds = seed.map(|node| ContactAddress::from(node.addresses.peer)).into_iter().collect();
-    let keyring = Keyring::new(GossipKey::from_bytes([key; 32]));
+    let keyring = Keyring::of_repeated(&[key]);
     let (config, remember): (_, PersistGossipState) = (fast_config(), Box::new(|_| {}));
     let tasks = Tasks::new();
     let setup = GossipSetup {
@@ -114,8 +113,8 @@ async fn invalid_datagrams_are_dropped_and_counted() {
     let directory = Directory::default();
     let node = start(1, 7, None, &directory).await;
     let other = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let stranger = Keyring::new(GossipKey::from_bytes([9; 32])).seal(b"x", [1; NONCE_BYTES]).unwrap();
-    let mut altered = Keyring::new(GossipKey::from_bytes([7; 32])).seal(b"x", [1; NONCE_BYTES]).unwrap();
+    let stranger = Keyring::of_repeated(&[9]).seal(b"x", [1; NONCE_BYTES]).unwrap();
+    let mut altered = Keyring::of_repeated(&[7]).seal(b"x", [1; NONCE_BYTES]).unwrap();
     let nonsense = altered.clone();
     *altered.last_mut().unwrap() ^= 1;
     for datagram in [&[][..], &[1; 9], &[1; 1500], &stranger, &altered, &nonsense] {

@@ -36,7 +36,7 @@ pub(in crate::storage) enum VoteRequest {
 
 /// The cutoff for collecting a key's votes along with its tombstone. Both conditions must hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct VoteCutoff {
+pub(crate) struct VoteCutoff {
     /// The votes must be from an earlier epoch than this.
     pub epoch: EpochNumber,
     /// The votes must be older than this wall time.
