@@ -88,7 +88,7 @@ pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) ->
     found
 }
 
-/// Whether `up` accepts this obstacle, as released versions did.
+/// Whether `up` accepts this obstacle with a warning.
 fn only_warns(obstacle: &PathObstacle) -> bool {
     let is_route_back_from_nat =
         obstacle.place == Place::BeforeNat && !matches!(obstacle.cause, Cause::Acl(..) | Cause::Unread);

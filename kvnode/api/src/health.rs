@@ -43,7 +43,7 @@ pub fn assess(facts: &Facts) -> HealthDocument {
     assess_with_details(facts, &NodeDetails::default())
 }
 
-/// What the nodes tell each other besides their public reports, by node id.
+/// The details that nodes exchange besides their public reports, by node id.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct NodeDetails {

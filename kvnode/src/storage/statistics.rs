@@ -43,11 +43,11 @@ pub struct Statistics {
     /// Delivery attempts in which a target rejected an individual hint.
     pub refused_hints: u64,
     /// Values written with a TTL.
-    pub ending: u64,
+    pub expiring: u64,
     /// Expired values whose space was reclaimed.
-    pub emptied: u64,
+    pub expired: u64,
     /// Tombstones collected.
-    pub forgotten: u64,
+    pub collected: u64,
 }
 
 /// The counters behind [`Statistics`].
@@ -106,11 +106,9 @@ impl StorageCounters {
             refused_disk_full: read(&self.refused_disk_full),
             damaged_reads: read(&self.corrupt_reads),
             refused_hints: read(&self.refused_hints),
-            // These three fields keep their released names. They count values written with a TTL, expired values that
-            // were reclaimed, and collected tombstones.
-            ending: read(&self.expiring),
-            emptied: read(&self.expired),
-            forgotten: read(&self.collected),
+            expiring: read(&self.expiring),
+            expired: read(&self.expired),
+            collected: read(&self.collected),
             ..Statistics::default()
         }
     }

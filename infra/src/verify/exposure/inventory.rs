@@ -182,7 +182,7 @@ impl Addressing {
         if self == Self::Unknown { fallback } else { self }
     }
 
-    /// Converts to the form of the released fields of [`GroupMember`].
+    /// Returns `None` if the input does not say.
     pub(crate) const fn is_public(self) -> Option<bool> {
         match self {
             Self::Public => Some(true),

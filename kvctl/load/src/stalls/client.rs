@@ -20,7 +20,7 @@ pub(super) struct CounterClient<'a> {
     connection: Option<Connection>,
     session: u64,
     sequence: u64,
-    /// The last `Kv-Time`, and when it arrived. Older nodes send none.
+    /// The last `Kv-Time`, and when it arrived.
     node_time: Option<(u64, Instant)>,
 }
 

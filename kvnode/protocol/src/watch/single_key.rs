@@ -150,8 +150,8 @@ impl KeyView {
 
     /// Returns the cursor; `None` while the client's state is unknown or partial.
     ///
-    /// The key's state is packed into two made-up feed positions in epoch 0, which no ring has. An older node (0.3.0)
-    /// that knows only feed cursors can thus parse it, and responds with a reset instead of an error.
+    /// The key's state is packed into two made-up feed positions in epoch 0, which no ring has. Both kinds of
+    /// cursor thus have one format.
     #[must_use]
     pub fn cursor(&self, wall_micros: u64) -> Option<WatchCursor> {
         if self.is_listing {

@@ -1,7 +1,7 @@
 //! The standard `Idempotency-Key` header, which stands in for `Kv-Operation` and `Kv-Issued` on any write of keys.
 //!
 //! The operation id is a hash of the header and of what the request does, so a different request with the same header
-//! is a new write. That cannot be done for `Kv-Operation`, whose ids must equal those of release 0.4.0. Attempts may
+//! is a new write. That cannot be done for `Kv-Operation`, whose ids must equal the stored ones. Attempts may
 //! reach nodes of different releases, so the hashed parts must not change.
 
 use http::request::Parts;

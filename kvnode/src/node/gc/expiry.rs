@@ -25,7 +25,7 @@ pub(in crate::node) async fn run(gc: Arc<Gc>) {
     loop {
         clock::sleep(POLL_INTERVAL).await;
         let is_short_of_space = gc.schedule.lock().garbage().is_short_of_space;
-        let ttl_writes = gc.storage.statistics().ending;
+        let ttl_writes = gc.storage.statistics().expiring;
         let Some(pass) = schedule.due_pass(clock::monotonic_now(), is_short_of_space, ttl_writes) else { continue };
         // An aborted pass stays due, so the next iteration repeats it.
         let Some(totals) = erase(&gc, pass.which, pass.pause_factor).await else { continue };
@@ -82,7 +82,7 @@ mod tests {
         for (which, erased, postponed) in [(Erase::Old, 1000, 2000), (Erase::All, 2000, 1000)] {
             assert_eq!(erase(&gc, which, 0).await.map(|totals| totals.postponed), Some(postponed));
             let statistics = gc.storage.statistics();
-            assert_eq!((statistics.emptied, statistics.tombstones, statistics.records), (erased, erased, 4000));
+            assert_eq!((statistics.expired, statistics.tombstones, statistics.records), (erased, erased, 4000));
         }
     }
 }

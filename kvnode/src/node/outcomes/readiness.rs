@@ -2,8 +2,7 @@
 //!
 //! If all nodes failed `/readyz` for a shared fault, a load balancer would also refuse the reads and backups that still
 //! work. So a failing node first advertises that, and leaves only while some peer has not done the same. It
-//! uses the `load` of its gossip record, because gossip often works when connections do not. Release 0.4.0
-//! passes that field on, and always sets its own to 0.
+//! uses the `load` of its gossip record, because gossip often works when connections do not.
 
 use std::time::Duration;
 

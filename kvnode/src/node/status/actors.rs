@@ -1,6 +1,6 @@
 //! Records who requested each ring change, for the ring's history.
 //!
-//! An epoch has no field for this, and release 0.2.0 could not read one. So the node that took the request stores the
+//! An epoch has no field for this, and its format is stored. So the node that took the request stores the
 //! name, and the others copy it from that node's reports. No decision depends on it.
 
 use std::collections::BTreeMap;

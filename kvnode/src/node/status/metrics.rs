@@ -116,8 +116,8 @@ fn store_samples(statistics: &Statistics) -> Vec<MetricSample> {
         counter("hints_refused", "Hints that their target rejected", statistics.refused_hints),
         counter("store_damaged_reads", "Reads that failed a checksum", statistics.damaged_reads),
         MetricSample::gauge("tombstones", "Tombstones in the store", to_f64(statistics.tombstones)),
-        counter("forgotten_deletes", "Tombstones removed by garbage collection", statistics.forgotten),
-        counter("ended_values", "Expired values whose space was reclaimed", statistics.emptied),
+        counter("forgotten_deletes", "Tombstones removed by garbage collection", statistics.collected),
+        counter("ended_values", "Expired values whose space was reclaimed", statistics.expired),
     ]
 }
 

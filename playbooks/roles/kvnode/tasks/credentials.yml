@@ -36,10 +36,7 @@
     group: kvnode
     mode: "0600"
   diff: false
-  # Releases before 0.4.0 read the keyring only when they start.
-  notify:
-    - Read the credentials again
-    - What runs is not what is installed
+  notify: Read the credentials again
 
 - name: Copy the API certificate and its key
   ansible.builtin.copy:
