@@ -31,6 +31,7 @@ mod shell;
 pub mod state;
 mod ui;
 mod units;
+mod user_file;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

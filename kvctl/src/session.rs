@@ -18,7 +18,7 @@ use crate::exit_code::Exit;
 pub(crate) use crate::interruption::Interruption;
 use crate::routes;
 use crate::settings::Settings;
-use crate::state::{ClusterDir, read_bounded, secrets};
+use crate::state::{ClusterDir, secrets};
 use crate::ui::{OutputMode, Ui};
 
 /// Maximum size of a certificate or token file.
@@ -219,7 +219,9 @@ pub fn read_secrets(context: &ClusterContext) -> Result<(Vec<u8>, String), Comma
 fn read_ca(context: &ClusterContext) -> Result<Vec<u8>, CommandError> {
     let trust = Trust::parse(&context.ca_file);
     let ca_file_content = match trust.file() {
-        Some(file) => read_secret_file(context, file)?,
+        Some(file) => {
+            text_file::read_bytes(file, MAX_SECRET_BYTES).map_err(|error| unreadable(context, file, &error))?
+        }
         // The context trusts only the system's roots, which `to_pem` adds.
         None => Vec::new(),
     };
@@ -227,17 +229,20 @@ fn read_ca(context: &ClusterContext) -> Result<Vec<u8>, CommandError> {
 }
 
 fn read_token(context: &ClusterContext) -> Result<String, CommandError> {
-    let token = read_secret_file(context, &context.token_file)?;
-    Ok(String::from_utf8_lossy(&token).trim().to_owned())
+    let path = &context.token_file;
+    let token = text_file::read(path, MAX_SECRET_BYTES).map_err(|error| unreadable(context, path, &error))?;
+    Ok(token.trim().to_owned())
 }
 
-fn read_secret_file(context: &ClusterContext, path: &Path) -> Result<Vec<u8>, CommandError> {
-    read_bounded(path, MAX_SECRET_BYTES)?.ok_or_else(|| {
-        let remedy = match context.provider.as_str() {
-            REMOTE => "check the path, or ask the cluster's operator for the file",
-            _ if path.ends_with("admin.token") => secrets::LOST_ADMIN_TOKEN_HINT,
-            _ => "check the path, or restore the file from a copy; see: kvctl context show",
-        };
-        CommandError::new(Exit::Credentials, format!("{} is missing", path.display())).hint(remedy)
-    })
+/// The error for a context's CA file or token file.
+fn unreadable(context: &ClusterContext, path: &Path, error: &std::io::Error) -> CommandError {
+    if error.kind() != std::io::ErrorKind::NotFound {
+        return CommandError::new(Exit::Credentials, format!("cannot read {}", path.display())).because(error);
+    }
+    let remedy = match context.provider.as_str() {
+        REMOTE => "check the path, or ask the cluster's operator for the file",
+        _ if path.ends_with("admin.token") => secrets::LOST_ADMIN_TOKEN_HINT,
+        _ => "check the path, or restore the file from a copy; see: kvctl context show",
+    };
+    CommandError::new(Exit::Credentials, format!("{} is missing", path.display())).hint(remedy)
 }

@@ -1,7 +1,7 @@
 //! Quotes words for a POSIX shell.
 //!
-//! Hints and the commands that run on hosts share this rule. A word gets one pair of single quotes, which `advice` relies
-//! on when it reads a hint back. The crate shlex would cut it into parts with different quotes.
+//! Hints and the commands that run on hosts share this rule. A word gets one pair of single quotes, which `advice`
+//! relies on when it reads a hint back. The crate shlex would cut it into parts with different quotes.
 
 /// Quotes a string for a POSIX shell.
 #[must_use]

@@ -48,8 +48,8 @@ pub fn exclusion_reason(entry: &BackupEntry) -> Option<&'static str> {
     }
 }
 
-/// Returns the backups to delete, oldest first, so that at least `keep` good ones remain with the new one. It also gives
-/// the reasons why more stay.
+/// Returns the backups to delete, oldest first, so that at least `keep` good ones remain with the new one. It also
+/// gives the reasons why more stay.
 #[must_use]
 pub fn plan<'a: 'new, 'new>(
     entries: &'a [BackupEntry],

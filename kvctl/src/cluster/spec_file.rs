@@ -12,7 +12,7 @@ use crate::advice::quote_path;
 use crate::error::CommandError;
 use crate::provider::node_settings;
 use crate::rolling::settings::NodeSettings;
-use crate::state::read_bounded;
+use crate::user_file;
 
 /// The content of the file that `-f` names.
 #[derive(Debug, Clone)]
@@ -125,11 +125,7 @@ pub(crate) fn read_stdin() -> Result<String, CommandError> {
 }
 
 fn read_text(path: &Path) -> Result<String, CommandError> {
-    let bytes = read_bounded(path, MAX_BYTES as u64)?.ok_or_else(|| {
-        CommandError::usage(format!("there is no {}", path.display())).hint("to create one: kvctl cluster init")
-    })?;
-    text_file::decode_utf8(bytes)
-        .map_err(|error| CommandError::usage(format!("cannot read {}", path.display())).because(&error))
+    user_file::read(path, MAX_BYTES as u64).map_err(|error| error.hint_if_missing("to create one: kvctl cluster init"))
 }
 
 fn invalid_file_error(path: &Path, error: &SpecError) -> CommandError {

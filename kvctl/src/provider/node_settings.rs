@@ -9,7 +9,7 @@ use config::raw::{RawSettings, SettingLocation};
 
 use super::hosts::settings::{self, PER_NODE_SETTINGS};
 use crate::rolling::settings::NodeSettings;
-use crate::state::read_bounded;
+use crate::user_file;
 
 /// The first line of a file with declared settings. It also keeps the file from being empty, which AWS would ignore.
 const DECLARED_HEADER: &str = "# node_settings of cluster.yaml\n";
@@ -95,9 +95,7 @@ pub(crate) fn is_declared(path: &Path) -> bool {
 }
 
 fn read_text(path: &Path) -> Result<String, String> {
-    let bytes = read_bounded(path, MAX_CONFIG_BYTES).map_err(|error| error.to_string())?;
-    let bytes = bytes.ok_or_else(|| format!("there is no {}", path.display()))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    user_file::read(path, MAX_CONFIG_BYTES).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -136,5 +134,13 @@ mod tests {
             let settings = NodeSettings::from([("log-filter".to_owned(), value.to_owned())]);
             assert_eq!(parse(&render_declared(&settings)), Ok(settings));
         }
+    }
+
+    #[test]
+    fn value_in_another_encoding_is_refused_instead_of_changed() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, b"log-filter = \"zo\xeb=debug\"\n").expect("written");
+        let refusal = read(file.path()).expect_err("not UTF-8");
+        assert!(refusal.contains("line 1 is not UTF-8"), "{refusal}");
     }
 }

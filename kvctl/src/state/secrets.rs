@@ -22,7 +22,7 @@ use super::certificate_plan::{CertificatePlan, PlannedCertificate};
 use crate::state::{self, ClusterDir, check_private, read_bounded};
 
 /// Maximum size of a secret, the same as in the daemon. A thousand tokens take 100 KiB, or more with long prefixes.
-const MAX_SECRET_BYTES: u64 = 1 << 20;
+pub(crate) const MAX_SECRET_BYTES: u64 = 1 << 20;
 /// Name of the token that `cluster up` makes for its context.
 pub(crate) const ADMIN_TOKEN: &str = "kvctl";
 pub(crate) const LOST_ADMIN_TOKEN_HINT: &str =

@@ -32,6 +32,43 @@ fn a_bad_specification_is_reported_at_once_with_its_lines() {
 }
 
 #[test]
+fn unreadable_user_files_are_refused_with_their_cause() {
+    let home = TestHome::new();
+    std::fs::write(home.path().join("token"), "0123456789abcdef0123456789abcdef").expect("written");
+    std::fs::create_dir(home.path().join("directory")).expect("made");
+    let contents: [(&str, &[u8]); 4] = [
+        ("latin1", b"a\nzo\xeb\n"),
+        ("classic-mac", b"a\rb\r"),
+        ("unmarked-utf16", b"a\0b\0"),
+        ("joined", b"a\n\xef\xbb\xbfb\n"),
+    ];
+    for (file, content) in contents {
+        std::fs::write(home.path().join(file), content).expect("written");
+    }
+
+    for (file, cause) in [
+        ("latin1", "line 2 is not UTF-8"),
+        ("classic-mac", "line 1: there is a carriage return"),
+        ("unmarked-utf16", "UTF-16 without a byte order mark"),
+        ("joined", "line 2: it starts with a byte order mark"),
+        ("directory", "Is a directory"),
+    ] {
+        let spec = format!("api_certificate: {{cert_file: {0}/{file}, key_file: {0}/token}}\n", home.path().display());
+        std::fs::write(home.path().join("cluster.yaml"), spec).expect("written");
+        for line in [
+            format!("cluster plan -f {file}"),
+            "cluster up -f cluster.yaml --dry-run".to_owned(),
+            format!("verify --provider aws --from snapshot unread.json --baseline {file}"),
+            format!("compare engines --from {file}"),
+        ] {
+            let run = home.run(&line);
+            assert!(run.exit == 2 && run.stderr.contains(&format!("{file}: ")), "{line}: {run}");
+            assert!(run.stderr.contains(cause) && !run.stderr.contains("--state-dir"), "{line}: {run}");
+        }
+    }
+}
+
+#[test]
 fn local_plan_warns_of_too_few_partitions() {
     let home = TestHome::new();
     for (partitions, warnings) in [(16, 1), (32, 0)] {

@@ -42,7 +42,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Loads the ring kept in the store, if any, and starts the loops. Transfers share `capacity` with the API's requests.
+    /// Loads the stored ring, if any, and starts the loops. Transfers share `capacity` with the API's requests.
     pub(crate) fn start(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, adoption::LoadError> {
         Ok(Self { groups: Arc::new(Groups::start(parts, capacity)?) })
     }

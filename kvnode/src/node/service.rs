@@ -81,8 +81,8 @@ pub(crate) trait NodeService: Clone + Send + Sync + 'static {
     fn replica_in_zone(&self, key: &Key) -> Option<NodeAddress>;
     /// Lists one page of keys in order.
     fn list(&self, query: ListQuery) -> impl Future<Output = Result<ListResult, FailedOperation>> + Send;
-    /// Streams the changes under a prefix, until the client disconnects or must switch to another node. The watch counts
-    /// against the token's share of watchers and memory.
+    /// Streams the changes under a prefix, until the client disconnects or must switch to another node. The watch
+    /// counts against the token's share of watchers and memory.
     fn watch(
         &self,
         query: WatchQuery,

@@ -1,7 +1,7 @@
 //! Converts a stream to UTF-8, in constant memory.
 //!
-//! A byte order mark alone decides the encoding. UTF-8 passes through unchecked, and line endings are left alone: inside
-//! a quoted CSV field they are data.
+//! A byte order mark alone decides the encoding. UTF-8 passes through unchecked, and line endings are left alone:
+//! inside a quoted CSV field they are data.
 
 use std::io::{self, Chain, Cursor, Read};
 

@@ -1,7 +1,7 @@
 //! The one reader of text files in kvnode and kvctl.
 //!
-//! It accepts UTF-8 with or without a byte order mark, UTF-16 with one (Notepad, PowerShell's `>`), and CRLF. [`read`] and
-//! [`read_bytes`] load a small file whole; [`Decoder`] converts a stream of any length.
+//! It accepts UTF-8 with or without a byte order mark, UTF-16 with one (Notepad, PowerShell's `>`), and CRLF. [`read`]
+//! and [`read_bytes`] load a small file whole; [`Decoder`] converts a stream of any length.
 //!
 //! Nothing else is guessed or repaired, because a wrong guess would change data silently. Errors do not name the file:
 //! the caller knows its path and its purpose.

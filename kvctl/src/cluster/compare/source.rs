@@ -11,7 +11,7 @@ use infra::verify::terraform::{self, TerraformDetails, TerraformReading};
 use serde_json::Value;
 
 use crate::error::CommandError;
-use crate::state::read_bounded;
+use crate::user_file;
 
 /// The parsed content and the kind of an input file.
 pub(super) struct ComparisonInput {
@@ -38,10 +38,8 @@ impl ComparisonInput {
 /// # Errors
 /// The file is missing, or has an unknown format.
 pub(super) fn read(path: &Path, network: &Network) -> Result<ComparisonInput, CommandError> {
-    let bytes = read_bounded(path, MAX_BYTES as u64)?;
-    let bytes = bytes.ok_or_else(|| CommandError::usage(format!("there is no {}", path.display())))?;
     let text =
-        text_file::decode_utf8(bytes).map_err(|error| unusable_error(path).because(&error).hint(CREATE_FILE_HINT))?;
+        user_file::read(path, MAX_BYTES as u64).map_err(|error| CommandError::from(error).hint(CREATE_FILE_HINT))?;
     parse(&text, network).map_err(|error| unusable_error(path).because(&error).hint(CREATE_FILE_HINT))
 }
 

@@ -12,6 +12,7 @@ use crate::error::CommandError;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{ClusterDir, renewal, secrets};
+use crate::user_file;
 
 /// Says in a plan that `up` would renew the certificates.
 pub(crate) fn note_due(session: &Session, dir: &ClusterDir, plan: CertificatePlan<'_>) {
@@ -37,7 +38,10 @@ pub(crate) fn check_api_certificate(topology: &Topology) -> Result<(), CommandEr
     let refuse = |file: &str, problem: &str| {
         CommandError::usage(format!("api_certificate: {file} {problem}")).hint("nothing was changed")
     };
-    let read = |file: &str| secrets::read_text(Path::new(file))?.ok_or_else(|| refuse(file, "does not exist"));
+    let read = |file: &str| match user_file::read(Path::new(file), secrets::MAX_SECRET_BYTES) {
+        Err(user_file::Error::Missing { .. }) => Err(refuse(file, "does not exist")),
+        read => Ok(read?),
+    };
     let certificate = read(&files.cert_file)?;
     let key = read(&files.key_file)?;
 

@@ -24,7 +24,8 @@ use crate::rolling::order::MaxUnavailable;
 use crate::rolling::settings::{NodeSettings, ObservedSettings, SettingsPlan};
 use crate::runner::rolling::{RollOptions, RollPurpose};
 use crate::session::Session;
-use crate::state::{self, ClusterDir, read_bounded};
+use crate::state::{self, ClusterDir};
+use crate::user_file;
 
 /// Holds the settings that `up` has last tried to apply. Its presence shows that the key has been used.
 const DECLARED_FILE: &str = "declared-settings.toml";
@@ -67,8 +68,8 @@ pub(crate) fn save_declared(dir: &ClusterDir, declared: &NodeSettings) -> Result
 /// Warns of the settings in a `--config` file that kvctl sets for each node, as far as `is_overridden` holds for them. An
 /// unreadable file is left for the driver to report.
 pub(crate) fn warn_of_ignored_settings(session: &Session, config: &Path, is_overridden: impl Fn(&str) -> bool) {
-    let Ok(Some(bytes)) = read_bounded(config, node_settings::MAX_CONFIG_BYTES) else { return };
-    let mut ignored = settings::find_ignored(&config.to_string_lossy(), &String::from_utf8_lossy(&bytes));
+    let Ok(text) = user_file::read(config, node_settings::MAX_CONFIG_BYTES) else { return };
+    let mut ignored = settings::find_ignored(&config.to_string_lossy(), &text);
     ignored.retain(|name| is_overridden(name));
     if ignored.is_empty() {
         return;

@@ -81,9 +81,12 @@ pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOpti
 
     let has_work = !process_plan.is_empty() || !resize_plan.is_empty();
     if has_work {
-        if target.saved.as_ref().is_some_and(|saved| saved.formed) {
-            // A node that starts now may get today's kvnode, which must not join much older ones.
-            releases::refuse_old_members(&NodeClients::new(&target.dir, &target.topology)?.members().await)?;
+        // A node that starts now may get today's kvnode, which must not join much older ones. Unusable credentials are
+        // left to `apply`, which names the remedy.
+        if target.saved.as_ref().is_some_and(|saved| saved.formed)
+            && let Ok(clients) = NodeClients::new(&target.dir, &target.topology)
+        {
+            releases::refuse_old_members(&clients.members().await)?;
         }
         let binary = find_binary(session, &target, request, up)?;
         refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, request, up)?;

@@ -19,6 +19,7 @@ use crate::exit_code::Exit;
 use crate::runner::rolling::journal_file::now_rfc3339;
 use crate::session::Session;
 use crate::ui::pluralize;
+use crate::user_file;
 
 /// Maximum number of unused waivers or baseline entries listed by name.
 const MAX_LISTED_UNUSED: usize = 5;
@@ -139,7 +140,7 @@ impl AcceptanceRules {
 }
 
 fn read_baseline(path: &Path) -> Result<Baseline, CommandError> {
-    let text = files::read(path, baseline::MAX_BYTES)?;
+    let text = user_file::read(path, baseline::MAX_BYTES as u64)?;
     Baseline::parse(&text).map_err(|error| {
         CommandError::usage(format!("{} cannot be used", path.display()))
             .because(&error)

@@ -11,7 +11,6 @@ use infra::verify::exposure::{inventory::Inventory, read_described_groups, unsee
 use infra::verify::snapshot::{self, SnapshotSource};
 use infra::verify::terraform::{AllGroups, SourceFiles, UndecidedBlocks, read_unit};
 
-use super::files::read;
 use super::input::{self, check_source, terraform_read_error};
 use super::options::{Input, VerifyOptions};
 use super::source_dir::SourceDir;
@@ -24,6 +23,7 @@ use crate::error::CommandError;
 use crate::runner::rolling::journal_file::now_rfc3339;
 use crate::session::Session;
 use crate::ui::pluralize;
+use crate::user_file;
 
 /// The region and profile whose security groups are read, and the policy to check them against.
 pub(super) struct AllGroupsScope {
@@ -99,7 +99,7 @@ impl AllGroupsScope {
 
     /// Reads the policy file. If that is a whole cluster.yaml, it also supplies the profile and the default region.
     fn load_policy(&mut self, path: &Path) -> Result<(), CommandError> {
-        let text = if is_stdin(path) { read_stdin()? } else { read(path, spec::MAX_BYTES)? };
+        let text = if is_stdin(path) { read_stdin()? } else { user_file::read(path, spec::MAX_BYTES as u64)? };
         let parsed = spec::parse_policy(&text);
         let (policy, network) =
             parsed.map_err(|error| CommandError::usage(format!("{} has {error}", path.display())))?;

@@ -27,8 +27,8 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::runner::rolling::journal_file::now_rfc3339;
 use crate::session::Session;
-use crate::state::read_bounded;
 use crate::ui::pluralize;
+use crate::user_file;
 
 /// Observations made before a regression is reported, because a change may not be visible at once.
 const MAX_OBSERVATIONS: u32 = 4;
@@ -207,10 +207,7 @@ fn default_undo_file(target: &aws_target::AwsTarget, taken: &str) -> PathBuf {
 }
 
 fn read_undo(path: &Path) -> Result<UndoLog, CommandError> {
-    let max_bytes = u64::try_from(MAX_BYTES).unwrap_or(u64::MAX);
-    let bytes = read_bounded(path, max_bytes)?;
-    let bytes = bytes.ok_or_else(|| CommandError::usage(format!("there is no {}", path.display())))?;
-    UndoLog::from_json(&String::from_utf8_lossy(&bytes))
+    UndoLog::from_json(&user_file::read(path, MAX_BYTES as u64)?)
         .map_err(|error| CommandError::usage(format!("{} cannot be used", path.display())).because(&error))
 }
 

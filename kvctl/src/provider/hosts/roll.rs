@@ -30,7 +30,8 @@ use crate::rolling::limits::RollLimits;
 use crate::rolling::observation::ClusterObservation;
 use crate::rolling::settings::ObservedSettings;
 use crate::state::certificate_plan::CertificatePlan;
-use crate::state::{self, ClusterDir, read_bounded, secrets};
+use crate::state::{self, ClusterDir, secrets};
+use crate::user_file;
 
 /// Timeout of a request to a loaded node over a network.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -289,9 +290,8 @@ impl HostsRollDriver {
 }
 
 fn read_settings(path: &std::path::Path) -> Result<SharedSettings, Error> {
-    let bytes = read_bounded(path, MAX_CONFIG_BYTES)?;
-    let bytes = bytes.ok_or_else(|| Error::Configuration(format!("there is no {}", path.display())))?;
-    settings::parse(&path.to_string_lossy(), &String::from_utf8_lossy(&bytes))
+    let text = user_file::read(path, MAX_CONFIG_BYTES).map_err(|error| Error::Configuration(error.to_string()))?;
+    settings::parse(&path.to_string_lossy(), &text)
         .map_err(|errors| Error::Configuration(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")))
 }
 

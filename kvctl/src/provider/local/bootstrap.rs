@@ -283,7 +283,8 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
         answer.map_err(|source| Error::NotFormed { source: Box::new(source) })
     }
 
-    /// Like [`Self::all_ready`], but also returns while a rebuild is advancing, so that the caller can allow more time.
+    /// Waits until every node is ready. Also returns while a rebuild is advancing, so that the caller can allow more
+    /// time.
     pub(crate) async fn ready_or_rebuilding(&mut self, clients: &NodeClients) -> Result<ReadinessOutcome, Error> {
         // The first health check is delayed. Otherwise a caller that loops during a rebuild would never time out.
         let mut last_health_check = clock::monotonic_now();

@@ -6,7 +6,7 @@
 //!   conditional writes and tombstone GC, and from 0.3.0 on its nodes were killed with writes in their logs. The node
 //!   `a2`, where there is one, uses fjall.
 //! - `expected.json`: the SHA-256 of each value, by percent-encoded key. Deleted and expired keys are not in it.
-//! - `backup`, from 0.2.0 on.
+//! - `backup`, from 0.2.0 on. It was taken before the last writes.
 //! - `terraform-sample`, from 0.3.0 on: the Terraform state named `sample`.
 
 use std::collections::BTreeMap;
@@ -14,9 +14,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use kvclient::{Client, Config, Options};
 use kvnode_api::key_text;
 use kvnode_runtime::clock;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::LocalTestCluster;
@@ -47,16 +49,15 @@ fn stores_and_backups_of_every_release_open_whole() {
         println!("release {version}");
         let local = LocalTestCluster::named("old");
         let sample = unpack(&local, &version);
-        let expected = expected_hashes(&sample);
 
         start_on_stored_data(&local, &sample);
-        assert_holds(&local, &sample, &expected);
+        assert_holds(&local, &sample, &expected_hashes(&sample));
 
         if sample.join("backup").exists() {
             local.succeeds("cluster down old --delete-data --yes");
             local.succeeds(&format!("{} old", local.first_up()));
             local.succeeds("restore sample/backup --yes");
-            assert_holds(&local, &sample, &expected);
+            assert_holds(&local, &sample, &backup_hashes(&sample));
         }
     }
 }
@@ -85,12 +86,40 @@ fn unpack(local: &LocalTestCluster, version: &str) -> PathBuf {
 fn expected_hashes(sample: &Path) -> ValueHashes {
     let listed: BTreeMap<String, String> =
         serde_json::from_slice(&fs::read(sample.join("expected.json")).expect("readable")).expect("readable");
-    let decode = |key: &str| key_text::decode(key.as_bytes()).expect("an encoded key").into_owned();
-    let mut hashes: ValueHashes = listed.into_iter().map(|(key, hash)| (decode(&key), hash)).collect();
+    without_expired(listed.into_iter().map(|(key, hash)| (decode_key(&key), hash)).collect())
+}
+
+/// Reads the backup without kvctl's code. Terraform states are left out, because `tfstate show` checks them.
+fn backup_hashes(sample: &Path) -> ValueHashes {
+    let stored = fs::read(sample.join("backup")).expect("readable");
+    let lines = if stored.starts_with(b"{") { stored } else { zstd::decode_all(&*stored).expect("compressed") };
+    let records: Vec<Value> =
+        serde_json::Deserializer::from_slice(&lines).into_iter().map(|line| line.expect("JSON")).collect();
+    let mut hashes = ValueHashes::new();
+    for record in &records {
+        let (Some(key), Some(value)) = (record["key"].as_str(), record["value"].as_str()) else { continue };
+        hashes.insert(decode_key(key), hash(&BASE64_STANDARD.decode(value).expect("base64")));
+    }
+    assert_eq!(records.last().expect("a last line")["end"]["keys"], hashes.len());
+
+    hashes.retain(|key, _| !key.starts_with(b"terraform/"));
+    without_expired(hashes)
+}
+
+fn without_expired(mut hashes: ValueHashes) -> ValueHashes {
+    hashes.remove(b"expires".as_slice());
     if clock::wall_seconds() >= KEPT_TTL_EXPIRY_SECONDS {
         hashes.remove(b"kept-ttl".as_slice());
     }
     hashes
+}
+
+fn decode_key(key: &str) -> Vec<u8> {
+    key_text::decode(key.as_bytes()).expect("an encoded key").into_owned()
+}
+
+fn hash(value: &[u8]) -> String {
+    hex::encode(Sha256::digest(value))
 }
 
 /// Starts the sample's cluster with the credentials of a new one, and asserts that no node gave up its store.
@@ -115,7 +144,6 @@ fn start_on_stored_data(local: &LocalTestCluster, sample: &Path) {
 #[track_caller]
 fn assert_holds(local: &LocalTestCluster, sample: &Path, expected: &ValueHashes) {
     let (endpoints, ca_pem, token) = local.credentials();
-    let hash = |value: &[u8]| hex::encode(Sha256::digest(value));
     let (mut read, mut listed) = (ValueHashes::new(), ValueHashes::new());
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let client = Client::new(&Config::new(endpoints, ca_pem, Some(token))).expect("a client");

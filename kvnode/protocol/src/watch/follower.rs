@@ -120,9 +120,7 @@ impl FeedFollower {
     pub fn has_caught_up(&self, last_poll: u64) -> bool {
         self.polls.has_caught_up(last_poll)
     }
-}
 
-impl FeedFollower {
     /// Returns the number of the last started poll.
     #[must_use]
     pub fn last_poll(&self) -> u64 {

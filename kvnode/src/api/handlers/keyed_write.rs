@@ -1,8 +1,8 @@
 //! Applies a put or a delete that has an `Idempotency-Key` and no condition.
 //!
 //! Replicas recognize a retry only if the write goes through consensus. It is therefore sent as an atomic update, like
-//! an increment. A node of release 0.8.0 makes conditional writes instead if a replica's store has failed, and a retry of
-//! such a write must continue them.
+//! an increment. A node of release 0.8.0 makes conditional writes instead if a replica's store has failed, and a retry
+//! of such a write must continue them.
 
 use protocol::key::Key;
 use protocol::record::{Content, Value};

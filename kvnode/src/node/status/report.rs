@@ -44,8 +44,8 @@ pub(super) struct ReportMessage {
 }
 
 impl ReportMessage {
-    /// Decodes a peer's message. Release 0.8.0 repeats its failures as a disk that hangs and as a node that cannot reach
-    /// itself, which is undone here.
+    /// Decodes a peer's message. Release 0.8.0 repeats its failures as a disk that hangs and as a node that cannot
+    /// reach itself, which is undone here.
     pub(super) fn decode(bytes: &[u8], sender: NodeId) -> Option<Self> {
         let mut message: Self = serde_json::from_slice(bytes).ok()?;
         message.report.disk_hangs &= !message.failures.refuses_writes();

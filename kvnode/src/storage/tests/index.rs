@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::storage::read::index::fill::Fill;
-use crate::storage::{IndexBuild, PageOptions, ScanPage};
+use crate::storage::{IndexBuild, PageOptions, ScanPage, Sweep};
 
 const ALL: [PartitionId; 3] = [PartitionId(0), PartitionId(1), PARTITION];
 
@@ -62,7 +62,7 @@ proptest! {
                 3 => write_range(&storage, from..from + count, &tombstone(time)),
                 4 => write_range(&storage, from..from + count, &expiring_value(time, if has_end { 1 } else { NOW })),
                 5 => _ = wait(|done| storage.forget(partition, count, done)),
-                6 => _ = wait(|done| storage.sweep(crate::storage::Sweep::ExpiredValues { expired_by: NOW }, partition, b"", count, done)),
+                6 => _ = wait(|done| storage.sweep(Sweep::ExpiredValues { expired_by: NOW }, partition, b"", count, done)),
                 _ => write_range(&storage, from..from + 1, &value(time, "v")),
             }
             if step == begin_at {

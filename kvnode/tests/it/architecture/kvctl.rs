@@ -14,6 +14,7 @@ const KVCTL: ImportRules = &[
     ("proc_files", &[]),
     ("error", &["exit_code"]),
     ("platform", &["error"]),
+    ("user_file", &["error"]),
     ("interruption", &["error", "exit_code"]),
     ("state", &["error", "exit_code"]),
     ("context", &["error", "exit_code", "state"]),
@@ -23,7 +24,10 @@ const KVCTL: ImportRules = &[
     ("session", &["advice", "context", "error", "exit_code", "interruption", "routes", "settings", "state", "ui"]),
     ("rolling", &[]),
     ("drill", &["rolling"]),
-    ("provider", &["drill::fault", "error", "exit_code", "proc_files", "rolling", "routes", "shell", "state"]),
+    (
+        "provider",
+        &["drill::fault", "error", "exit_code", "proc_files", "rolling", "routes", "shell", "state", "user_file"],
+    ),
     ("bench", &["proc_files", "provider::local", "ui::table"]),
     (
         "runner",
@@ -57,6 +61,7 @@ const KVCTL: ImportRules = &[
             "session",
             "state",
             "ui",
+            "user_file",
         ],
     ),
     (

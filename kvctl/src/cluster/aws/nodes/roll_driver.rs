@@ -17,7 +17,7 @@ use crate::rolling::change::RollChange;
 use crate::rolling::driver::RollDriver;
 use crate::rolling::settings::SettingsPlan;
 use crate::session::Session;
-use crate::state::read_bounded;
+use crate::user_file;
 
 /// Finds the instances of a cluster in AWS.
 ///
@@ -67,6 +67,5 @@ pub(crate) async fn preview_settings(
 }
 
 fn read_settings(path: &Path) -> Result<Vec<u8>, CommandError> {
-    read_bounded(path, MAX_SETTINGS_BYTES)?
-        .ok_or_else(|| CommandError::usage(format!("there is no {}", path.display())))
+    Ok(user_file::read(path, MAX_SETTINGS_BYTES)?.into_bytes())
 }

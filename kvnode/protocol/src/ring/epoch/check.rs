@@ -1,6 +1,6 @@
 //! Validates an epoch's internal consistency and reports all problems together.
 //!
-//! Whether it may follow another epoch is checked in `succession`. Zone spread and balance are up to `assignment`.
+//! `replacement` checks whether it may follow another epoch. Zone spread and balance are up to `assignment`.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -30,8 +30,9 @@ use crate::cluster::options::UpOptions;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::state::{ClusterDir, ClusterLock, read_bounded};
+use crate::state::{ClusterDir, ClusterLock};
 use crate::ui::{Stream, pluralize};
+use crate::user_file;
 
 /// Maximum number of plans applied per run. The second repairs the effects of a lost response or a stale read, and the
 /// rest are a safety margin.
@@ -266,11 +267,8 @@ impl Engine for SdkEngine<'_> {
 
 /// Loads a saved plan, and fails if the resources have changed since it was made.
 fn load_saved_plan(path: &Path, observation: &ObservedPlan) -> Result<Plan, CommandError> {
-    let bytes = read_bounded(path, MAX_PLAN_BYTES)?.ok_or_else(|| {
-        CommandError::usage(format!("there is no {}", path.display()))
-            .hint("to create one: kvctl cluster plan --out FILE")
-    })?;
-    let text = String::from_utf8_lossy(&bytes);
+    let text = user_file::read(path, MAX_PLAN_BYTES)
+        .map_err(|error| error.hint_if_missing("to create one: kvctl cluster plan --out FILE"))?;
     let plan = Plan::from_json(&text)
         .map_err(|error| CommandError::usage(format!("{} is not a saved plan", path.display())).because(&error))?;
     if plan.cluster != observation.plan.cluster {
