@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use super::coordinator::expired;
 use super::coordinator::state::Coordinator;
+use super::coordinator::{expired, put_completion};
 use super::gc::state::{Gc, SettleVotes};
 use super::gc::{expiry, space, tombstones};
 use super::lease::LeaseStore;
@@ -79,6 +79,8 @@ impl Groups {
         tasks.spawn("adoption", adoption::run(Arc::clone(&self.ring)));
         tasks.spawn("claim", claim::run(Arc::clone(&self.replica), tasks.clone()));
         tasks.spawn("clocks", clocks::log_wrong_clocks(Arc::clone(&self.members)));
+        tasks.spawn("settled puts", put_completion::report_settled(Arc::clone(&self.coordinator)));
+        tasks.spawn("unsettled puts", put_completion::complete_overdue(Arc::clone(&self.coordinator)));
         tasks.spawn("hints", hints::run(Arc::clone(&self.repair)));
         tasks.spawn("replacement", replacement::run(Arc::clone(&self.ring)));
         tasks.spawn("rebuild", rebuild::run(Arc::clone(&self.ring)));

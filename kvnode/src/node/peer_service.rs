@@ -24,12 +24,15 @@ use crate::admission::{PAGE_BYTES, TransferKind};
 use crate::peer::claim::NodeIdClaim;
 use crate::peer::{ForwardedOperation, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder, ScanRequest};
 use crate::runtime::clock;
+use crate::runtime::safeguard::Safeguard;
 use crate::storage::WriteOrigin;
 
 /// The longest that a peer's poll of the change feed may wait.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(10);
 /// The largest value size that `--max-value-size` allows.
 const LARGEST_VALUE_BYTES: usize = 1 << 20;
+/// How long after its deadline a put is still stored, so that one which reached a peer just in time reaches them all.
+const LATE_PUT_GRACE_MICROS: u64 = 1_000_000;
 
 impl PeerService for Node {
     fn handle(&self, from: &PeerIdentity, request: PeerRequest, deadline: Instant, respond: Responder) {
@@ -49,6 +52,10 @@ impl PeerService for Node {
                 self.handle_forwarded(epoch, operation, deadline, respond);
             }
             PeerRequest::WriteMany { epoch, records } => fence::write_many(replica, epoch, records, respond),
+            PeerRequest::SettledPuts(stamps) => {
+                self.groups.coordinator.unsettled_puts.remove(&stamps);
+                respond(PeerReply::Noted);
+            }
             PeerRequest::Scan(request) => self.scan(from.id, ScanKind::Records, request, deadline, respond),
             PeerRequest::ScanVotes(request) => self.scan(from.id, ScanKind::Votes, request, deadline, respond),
             PeerRequest::Changes { since, wait_millis } => self.handle_feed_poll(since, wait_millis, None, respond),
@@ -106,6 +113,9 @@ impl Node {
 
     fn handle_register(&self, from: NodeId, epoch: EpochNumber, request: ReplicaRequest, respond: Responder) {
         debug_assert!(self.is_id_confirmed(), "a replica request got past an unconfirmed node id");
+        if self.has_late_put(from, [&request]) {
+            return respond(PeerReply::Refused(ReplicaRefusal::Expired));
+        }
         let replica = &self.groups.replica;
         self.groups.coordinator.observe_request(from, &request);
         fence::execute(replica, epoch, request, WriteOrigin::Client, move |reply| respond(PeerReply::Register(reply)));
@@ -113,9 +123,31 @@ impl Node {
 
     fn handle_register_many(&self, from: NodeId, requests: Vec<(EpochNumber, ReplicaRequest)>, respond: Responder) {
         debug_assert!(self.is_id_confirmed(), "replica requests got past an unconfirmed node id");
+        if self.has_late_put(from, requests.iter().map(|(_, request)| request)) {
+            return respond(PeerReply::Refused(ReplicaRefusal::Expired));
+        }
         let replica = &self.groups.replica;
         requests.iter().for_each(|(_, request)| self.groups.coordinator.observe_request(from, request));
         shared_message::execute(replica, requests, move |replies| respond(PeerReply::Many(replies)));
+    }
+
+    /// Whether a message has a put that is long past its deadline. It can wait in a socket while its coordinator is cut
+    /// off or paused, and would then replace the writes of the time between.
+    fn has_late_put<'a>(&self, from: NodeId, requests: impl IntoIterator<Item = &'a ReplicaRequest>) -> bool {
+        let deadlines = requests.into_iter().filter_map(|request| match request {
+            ReplicaRequest::Put { until, .. } => Some(until.saturating_add(LATE_PUT_GRACE_MICROS)),
+            _ => None,
+        });
+        let Some(until) = deadlines.min().filter(|_| Safeguard::LatePutsRefused.is_on()) else { return false };
+
+        let peers = &self.groups.parts.peers;
+        let is_late =
+            peers.time_until(from, until).map_or_else(|| clock::wall_micros() >= until, |left| left.is_zero());
+        if is_late {
+            // The coordinator's clock may have been set back instead. It then sends the put again.
+            peers.ping(from);
+        }
+        is_late
     }
 
     /// Serves a long poll of the change feed. With a follower's `filter`, the reply has only the matching entries, and

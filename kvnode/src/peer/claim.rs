@@ -22,7 +22,9 @@ use tokio::sync::watch;
 
 use super::PeerIdentity;
 use super::handshake::LocalIdentity;
+use super::wire::CHALLENGES_WIRE_VERSION;
 use crate::runtime::clock;
+use crate::runtime::safeguard::Safeguard;
 
 /// How long to wait for proof that another process with this id is alive. Every process pings its neighbours every 2 s.
 const LIVENESS_PROOF_TIMEOUT: Duration = Duration::from_secs(5);
@@ -171,6 +173,10 @@ pub(super) struct ProcessRegistration {
     process_id: u64,
     /// Whether this connection has carried a ping.
     pinged: bool,
+    /// Whether the process answers pings. The pings of release 0.8.0 have to serve as its signs of life instead.
+    takes_challenges: bool,
+    /// When the unanswered challenge was sent.
+    challenged_at: Option<MonotonicTime>,
 }
 
 impl ProcessRegistration {
@@ -180,19 +186,47 @@ impl ProcessRegistration {
         local: &Arc<LocalIdentity>,
         id: NodeId,
         process: Option<ProcessIdentity>,
+        wire_version: u16,
     ) -> Option<(Self, Vec<OtherProcess>)> {
         let claim = local.claim()?;
         let process = process?;
         let others = claim.registry.lock().greeted(claim.now(), id, process);
-        Some((Self { local: Arc::clone(local), id, process_id: process.writer, pinged: false }, others))
+        let registration = Self {
+            local: Arc::clone(local),
+            id,
+            process_id: process.writer,
+            pinged: false,
+            takes_challenges: wire_version >= CHALLENGES_WIRE_VERSION && Safeguard::LivenessChallenges.is_on(),
+            challenged_at: None,
+        };
+        Some((registration, others))
     }
 
-    /// Records a ping from the process.
-    pub(super) fn record_ping(&mut self, ping: u64) {
+    /// Records a ping from the process. Returns whether the caller must challenge it with a ping of its own.
+    ///
+    /// A ping proves nothing about the present, because the network can deliver it long after its sender has died.
+    pub(super) fn record_ping(&mut self, ping: u64) -> bool {
         self.pinged = true;
-        if let Some(claim) = self.local.claim() {
-            claim.registry.lock().heard(claim.now(), self.id, self.process_id, ping.checked_sub(1));
+        let Some(claim) = self.local.claim() else { return false };
+        let mut registry = claim.registry.lock();
+        registry.record_batch(self.id, self.process_id, ping.checked_sub(1));
+        if !self.takes_challenges {
+            registry.heard(claim.now(), self.id, self.process_id);
+            return false;
         }
+
+        let needs_challenge = registry.is_shared(self.id) && self.challenged_at.is_none();
+        if needs_challenge {
+            self.challenged_at = Some(claim.now());
+        }
+        needs_challenge
+    }
+
+    /// Records the reply to a challenge. Returns false if there was no challenge.
+    pub(super) fn record_pong(&mut self) -> bool {
+        let (Some(challenged_at), Some(claim)) = (self.challenged_at.take(), self.local.claim()) else { return false };
+        claim.registry.lock().answered(challenged_at, self.id, self.process_id);
+        true
     }
 }
 
@@ -230,13 +264,36 @@ mod tests {
         let sign_at = |number| registry.lock().greeted(hour(number), id, process(2))[0].sign;
 
         let [mut pinging, silent, _still_open] = [(); 3]
-            .map(|()| ProcessRegistration::register(&local, id, Some(process(1))).expect("both have a process").0);
+            .map(|()| ProcessRegistration::register(&local, id, Some(process(1)), 5).expect("both have a process").0);
         pinging.record_ping(0);
         assert_eq!(sign_at(1), ProcessLiveness::Connected);
-        registry.lock().heard(hour(2), id, 1, None);
+        registry.lock().heard(hour(2), id, 1);
         drop(silent);
         assert_eq!(sign_at(3), ProcessLiveness::Alive);
         drop(pinging);
         assert_eq!(sign_at(4), ProcessLiveness::Connected);
+    }
+
+    #[test]
+    fn only_a_challenge_after_the_newcomer_proves_that_a_process_lives() {
+        let (id, address) = (NodeId::from_bits(7), ([127, 0, 0, 1], 7946).into());
+        let process = |writer| ProcessIdentity { writer, start: writer, batch: 0, began_micros: 0, address };
+        let lineage = StoreLineage { past: Vec::new(), own: process(9) };
+        let claim = NodeIdClaim::new(lineage, Box::new(|| 0), ProcessRegistry::default());
+        let identity = PeerIdentity { name: "a1".parse().expect("a name"), id: NodeId::from_bits(1) };
+        let local = Arc::new(LocalIdentity::new(identity, None).claiming(claim));
+        let register = |writer| ProcessRegistration::register(&local, id, Some(process(writer)), 6).expect("a claim");
+        let sign_for = |writer| register(writer).1[0].sign;
+
+        let (mut first, _) = register(1);
+        assert!(!first.record_ping(1) && !first.record_pong(), "a single process is not challenged");
+        let _second = register(2);
+        assert!(first.record_ping(1) && !first.record_ping(1), "one challenge at a time");
+        assert_eq!(sign_for(2), ProcessLiveness::Connected);
+
+        clock::pause_thread(Duration::from_millis(2));
+        let _third = register(3);
+        assert!(first.record_pong());
+        assert_eq!([2, 3].map(sign_for), [ProcessLiveness::Alive, ProcessLiveness::Connected]);
     }
 }

@@ -47,7 +47,7 @@ pub(crate) enum Frame {
         /// The encoded reply; see [`wire::decode_reply`].
         body: Bytes,
     },
-    /// A liveness check.
+    /// A liveness check. The accepting end sends one only if two processes claim the dialer's node id.
     Ping {
         /// The caller's last durable batch number plus one, or 0 if it is not serving yet.
         id: u64,

@@ -3,13 +3,12 @@
 //! The dialer sends first. Both ends make the same checks, and the acceptor sends its reason before it refuses. A
 //! message is at most [`MAX_HANDSHAKE_BYTES`] long. Timeouts and retries are left to the caller.
 
-use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use parking_lot::Mutex;
-use protocol::id::{ClusterId, NodeId};
+use protocol::id::ClusterId;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
@@ -31,8 +30,6 @@ const MAX_HANDSHAKE_BYTES: u16 = 1024;
 pub struct LocalIdentity {
     identity: PeerIdentity,
     cluster: Mutex<Option<ClusterId>>,
-    /// The wire version negotiated with each peer in its last handshake.
-    wire_versions: Mutex<HashMap<NodeId, u16>>,
     claim: Option<NodeIdClaim>,
     /// If `None`, keys are neither proven nor checked. The daemon always sets it.
     trust: Option<Arc<PeerTrust>>,
@@ -85,7 +82,6 @@ impl LocalIdentity {
             cluster: Mutex::new(cluster),
             claim: None,
             trust: None,
-            wire_versions: Mutex::default(),
             traffic: ConnectionTraffic::default(),
             reached: Mutex::default(),
         }
@@ -131,13 +127,6 @@ impl LocalIdentity {
     /// Restricts new connections to nodes of this cluster or of none. Existing connections stay open.
     pub(crate) fn set_cluster(&self, cluster: ClusterId) {
         *self.cluster.lock() = Some(cluster);
-    }
-
-    /// Returns the wire version negotiated with a peer; `None` before the first outgoing handshake.
-    #[must_use]
-    #[cfg(test)]
-    pub(crate) fn wire_version(&self, peer: NodeId) -> Option<u16> {
-        self.wire_versions.lock().get(&peer).copied()
     }
 
     fn hello(&self, purpose: ConnectionPurpose) -> Hello {
@@ -248,13 +237,19 @@ impl HandshakeError {
     }
 }
 
-/// Performs the dialer's side of the handshake, and returns the peer's identity.
+/// The acceptor of a completed handshake.
+pub(super) struct DialedPeer {
+    pub(super) identity: PeerIdentity,
+    pub(super) wire_version: u16,
+}
+
+/// Performs the dialer's side of the handshake.
 pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut T,
     local: &LocalIdentity,
     purpose: ConnectionPurpose,
     session: &TlsSession,
-) -> Result<PeerIdentity, HandshakeError> {
+) -> Result<DialedPeer, HandshakeError> {
     let put_hello = |out: &mut BytesMut| {
         wire::encode_hello(out, &local.hello(purpose));
         local.put_proofs(out, session, HandshakeSide::Dialer);
@@ -292,8 +287,7 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
             }
             // After a reload of the keyring, the kept proofs show whether the peer is still trusted.
             session.proofs.get_or_init(|| (HandshakeSide::Acceptor, proofs));
-            local.wire_versions.lock().insert(hello.identity.id, version);
-            Ok(hello.identity)
+            Ok(DialedPeer { identity: hello.identity, wire_version: version })
         }
     }
 }
@@ -331,14 +325,15 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     // The session keeps the proofs, so that they can be checked again when the keyring is reloaded.
     session.proofs.get_or_init(|| (HandshakeSide::Dialer, proofs));
 
+    // The fallback is never used, because a peer without a common version was refused above.
+    let version = version.unwrap_or(wire::WIRE_VERSION);
+
     // The dialer learns which other processes have used its node id, so that it can detect a duplicate. There is no
     // registration if either end does not identify its process.
     let (registration, others) =
-        ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process).unzip();
+        ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process, version).unzip();
     let others = others.unwrap_or_default();
 
-    // The fallback is never used, because a peer without a common version was refused above.
-    let version = version.unwrap_or(wire::WIRE_VERSION);
     let welcome = Welcome::Accepted { version, hello: own_hello, others };
     send(stream, |out| put_welcome_and_proofs(out, &welcome)).await?;
     Ok(AcceptedPeer { identity: peer_hello.identity, purpose: peer_hello.purpose, registration })

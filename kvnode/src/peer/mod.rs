@@ -78,6 +78,8 @@ pub enum PeerRequest {
         /// The records to write, at most [`MAX_WRITE_MANY`].
         records: Vec<(PartitionId, Key, Record)>,
     },
+    /// The stamps of at most [`MAX_SETTLED_PUTS`] puts of the sender that the receiver need not complete.
+    SettledPuts(Vec<Stamp>),
     /// One page of the keys a node holds, in key order over the named partitions.
     Scan(ScanRequest),
     /// One page of a node's Paxos votes, for rebuilding a replica. The reply is as for `Scan`.
@@ -121,6 +123,9 @@ pub(crate) const MAX_WRITE_MANY: usize = 128;
 
 /// Maximum number of requests in a [`PeerRequest::Many`]: a whole batch.
 pub(crate) const MAX_SHARED_REQUESTS: usize = 128;
+
+/// Maximum number of stamps in a [`PeerRequest::SettledPuts`]: 80 KiB.
+pub(crate) const MAX_SETTLED_PUTS: usize = 4096;
 
 /// A forwarded client operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -201,6 +206,8 @@ pub enum PeerReply {
     Forward(ForwardReply),
     /// All records of a `WriteMany` request are durable.
     WrittenMany,
+    /// To `SettledPuts`.
+    Noted,
     /// To `Scan`: records in key order (tombstones included; values empty unless asked for), and whether more follow.
     Scanned {
         items: Vec<(Key, Record)>,

@@ -416,7 +416,11 @@ fn may_be_large(reply: &PeerReply) -> bool {
         PeerReply::Register(reply) => has_content(reply),
         PeerReply::Many(replies) => replies.iter().flatten().any(has_content),
         PeerReply::Forward(reply) => matches!(reply, ForwardReply::Got(_)),
-        PeerReply::WrittenMany | PeerReply::Update(_) | PeerReply::Pace(_) | PeerReply::Refused(_) => false,
+        PeerReply::WrittenMany
+        | PeerReply::Noted
+        | PeerReply::Update(_)
+        | PeerReply::Pace(_)
+        | PeerReply::Refused(_) => false,
         PeerReply::Scanned { .. }
         | PeerReply::Changes(_)
         | PeerReply::ConfirmedChanges(..)
@@ -483,6 +487,7 @@ fn needs_verified_id(request: &PeerRequest) -> bool {
         PeerRequest::RingCommit(bytes) => !next_epoch::NextEpochRequest::needs_no_vote(bytes),
         PeerRequest::Relay(_)
         | PeerRequest::GossipExchange(_)
+        | PeerRequest::SettledPuts(_)
         | PeerRequest::FetchEpoch
         | PeerRequest::Pace
         | PeerRequest::Report
@@ -498,16 +503,28 @@ struct ServerHandler<S> {
     registration: Option<ProcessRegistration>,
 }
 
+impl<S> ServerHandler<S> {
+    /// Answers a ping. If another process claims the sender's node id, it also asks the sender to prove that it lives.
+    fn on_ping(&mut self, payload: u64) {
+        let needs_challenge = self.registration.as_mut().is_some_and(|registration| registration.record_ping(payload));
+        self.send_queue.with(|queue| {
+            codec::put_pong(&mut queue.outgoing, clock::wall_micros());
+            if needs_challenge {
+                codec::put_ping(&mut queue.outgoing, 0);
+            }
+        });
+    }
+}
+
 impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
     fn on_frame(&mut self, frame: Frame, now: Instant) -> Result<(), Malformed> {
         let (id, remaining, body) = match frame {
             Frame::Request { id, remaining, body, .. } => (id, remaining, body),
             Frame::Ping { id: payload } => {
-                // A ping shows that the peer's process is alive, which matters if another one claims its node id.
-                if let Some(registration) = &mut self.registration {
-                    registration.record_ping(payload);
-                }
-                self.send_queue.with(|queue| codec::put_pong(&mut queue.outgoing, clock::wall_micros()));
+                self.on_ping(payload);
+                return Ok(());
+            }
+            Frame::Pong { .. } if self.registration.as_mut().is_some_and(ProcessRegistration::record_pong) => {
                 return Ok(());
             }
             Frame::Reply { .. } | Frame::Pong { .. } => return Err(Malformed { what: "frame kind" }),

@@ -18,8 +18,6 @@ pub enum Safeguard {
     SettledExpiry,
     /// Background expiry keeps a value whose votes are not settled.
     UnsettledValuesStay,
-    /// The stamp of a created key depends on the cluster.
-    ClusterInEtags,
     /// The stamp of a conditional write depends on the epoch.
     EpochInEtags,
     /// A failed write with an idempotency key has an unknown outcome.
@@ -158,6 +156,24 @@ pub enum Safeguard {
     VotedWritesCount,
     /// A proposal evicts recent results only once they are cached.
     CachedBeforeEviction,
+    /// A coordinator stores a put, or a hint of it, only after a peer has.
+    OwnCopyLast,
+    /// An offer is stamped above the coordinator's own version.
+    OffersAboveOwnVersion,
+    /// A replica refuses an offer if it has a higher stamp.
+    OffersCompared,
+    /// An offered put gets a new stamp only if neither peer has stored it.
+    BothRefusals,
+    /// A replica completes the puts that their coordinator does not report as settled.
+    UnsettledPutsCompleted,
+    /// A replica refuses a put that arrives long after its deadline.
+    LatePutsRefused,
+    /// A put takes two rounds while its key is busy.
+    NoOffersOnBusyKeys,
+    /// A new ring's GC horizon is the time of its creation.
+    FirstHorizon,
+    /// A process counts as a live duplicate only if it answers a ping.
+    LivenessChallenges,
 }
 
 impl Safeguard {

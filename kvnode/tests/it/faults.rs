@@ -142,6 +142,8 @@ async fn run(library: &Path, places: &str) -> String {
         _ => &[],
     };
     let mut nemesis = Nemesis::new(StdRng::seed_from_u64(seed), Arc::clone(&shared), extra);
+    // A ring's GC horizon starts at its creation.
+    let formed_by_micros = clock::wall_micros();
     let begun = clock::monotonic_now();
     let mut lasted = Duration::ZERO;
     if is_long {
@@ -177,7 +179,7 @@ async fn run(library: &Path, places: &str) -> String {
     assert!(statistics.not_met > 0, "no condition failed: {statistics:?}");
     // Seven standard faults, the `healed` entry, and the extra faults.
     assert!(!is_long || nemesis.counts.len() == 8 + extra.len(), "{:?}", nemesis.counts);
-    let collected = this_node.deletes.is_some_and(|deletes| deletes.forgotten_up_to_micros > 0);
+    let collected = this_node.deletes.is_some_and(|deletes| deletes.forgotten_up_to_micros > formed_by_micros);
     assert!(!is_long || keys > 0 || collected, "no deletes were forgotten");
     format!("seed {seed}: {statistics:?} in {lasted:?} under {:?}, deletes forgotten: {collected}", nemesis.counts)
 }

@@ -52,6 +52,21 @@ fn lost_stores_are_restored_or_replaced_only_on_request() {
 }
 
 #[test]
+fn fencing_tokens_keep_rising_in_a_restored_cluster() {
+    let local = LocalTestCluster::started();
+    let take_lock = || local.succeeds("lock job -- printenv KVCTL_FENCING_TOKEN");
+    local.succeeds("kv put greeting hello");
+    local.succeeds("-q backup saved/");
+    let old_tokens = [(); 3].map(|()| take_lock());
+
+    local.succeeds("cluster down");
+    delete_stores(&local);
+    local.succeeds("cluster up --restore-from saved/");
+    let new_token = take_lock();
+    assert!(old_tokens.is_sorted() && old_tokens[2] < new_token, "{old_tokens:?}, then {new_token}");
+}
+
+#[test]
 fn advice_brings_back_a_stopped_cluster_without_data() {
     let local = LocalTestCluster::started();
     local.succeeds("kv put greeting hello");

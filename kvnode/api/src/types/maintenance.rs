@@ -71,7 +71,8 @@ pub struct RecoveryResponse {
 pub struct DeletesDocument {
     /// Number of tombstones in its store.
     pub tombstones: u64,
-    /// GC horizon: tombstones up to this time are removed, in microseconds since 1970; 0 before the first collection.
+    /// GC horizon: tombstones up to this time are removed, in microseconds since 1970. It starts at the
+    /// cluster's creation time, or at 0 if release 0.8.0 or an earlier one created it.
     pub forgotten_up_to_micros: u64,
 }
 

@@ -33,7 +33,7 @@ pub enum ProcessLiveness {
     Gone,
     /// Connected, but silent since the inquiring process appeared. It may have died without closing its connection.
     Connected,
-    /// The process has pinged since the inquiring process appeared.
+    /// The process has shown that it lives since the inquiring process appeared.
     Alive,
 }
 

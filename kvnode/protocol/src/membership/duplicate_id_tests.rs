@@ -107,7 +107,7 @@ impl World {
             } else if at % 1000 == 999 {
                 reached.for_each(|(peer, _)| peer.closed(ID, running.lineage.own.writer));
             } else {
-                reached.for_each(|(peer, _)| peer.heard(now, ID, running.lineage.own.writer, None));
+                reached.for_each(|(peer, _)| peer.heard(now, ID, running.lineage.own.writer));
                 self.crashed.push((self.now / 1000 * 1000 + 999, running));
             }
         }
@@ -117,7 +117,8 @@ impl World {
         let (now, running) = (self.time(), &self.running[index]);
         let batch = running.serving.then_some(self.dirs[running.dir].batch);
         for (peer, _) in self.peers.iter_mut().zip(running.reaches).filter(|(_, reached)| *reached) {
-            peer.heard(now, ID, running.lineage.own.writer, batch);
+            peer.heard(now, ID, running.lineage.own.writer);
+            peer.record_batch(ID, running.lineage.own.writer, batch);
         }
     }
 
@@ -252,7 +253,7 @@ fn a_ping_retransmitted_after_a_kill_does_not_stop_the_restarted_node() {
         (0..delay).for_each(|_| world.step());
         // One of them delivers a ping, and is reset by the reply.
         let now = world.time();
-        world.peers[0].heard(now, ID, killed.writer, None);
+        world.peers[0].heard(now, ID, killed.writer);
         world.step();
         world.peers[0].forget_pings(ID, killed.writer);
         world.peers[0].closed(ID, killed.writer);

@@ -34,6 +34,8 @@ struct TrackedProcess {
     /// Times of two recent pings, newest first. They are at least [`PING_CONFIRMATION_DELAY`] apart, so one of them
     /// counts.
     last_pings: [Option<MonotonicTime>; 2],
+    /// When the last challenge that the process answered was sent.
+    answered_challenge: Option<MonotonicTime>,
     connections: u32,
     /// Sequence number assigned when the process began to serve; `None` if it never did.
     serving_order: Option<u64>,
@@ -57,6 +59,7 @@ impl ProcessRegistry {
             process,
             first_handshake: None,
             last_pings: [None; 2],
+            answered_challenge: None,
             connections: 0,
             // The order counts from 1, so any process that serves from now on is more recent.
             serving_order: Some(0),
@@ -95,6 +98,7 @@ impl ProcessRegistry {
                 process,
                 first_handshake: None,
                 last_pings: [None; 2],
+                answered_challenge: None,
                 connections: 0,
                 serving_order: None,
                 persisted_batch: 0,
@@ -116,10 +120,26 @@ impl ProcessRegistry {
         Some(*id)
     }
 
-    /// Records a ping. A process that is serving includes its store's latest batch number.
-    pub fn heard(&mut self, now: MonotonicTime, id: NodeId, writer: u64, batch: Option<u64>) {
-        let Some(processes) = self.nodes.get_mut(&id) else { return };
-        let Some(tracked) = processes.iter_mut().find(|tracked| tracked.process.writer == writer) else { return };
+    fn tracked(&mut self, id: NodeId, writer: u64) -> Option<&mut TrackedProcess> {
+        self.nodes.get_mut(&id)?.iter_mut().find(|tracked| tracked.process.writer == writer)
+    }
+
+    /// Whether several processes are known under an id, so that it matters which of them are alive.
+    #[must_use]
+    pub fn is_shared(&self, id: NodeId) -> bool {
+        self.nodes.get(&id).is_some_and(|processes| processes.len() > 1)
+    }
+
+    /// Records that a process answered the challenge that was sent at `sent_at`, and so was alive after that time.
+    pub fn answered(&mut self, sent_at: MonotonicTime, id: NodeId, writer: u64) {
+        if let Some(tracked) = self.tracked(id, writer) {
+            tracked.answered_challenge = Some(sent_at);
+        }
+    }
+
+    /// Records a ping of a process that cannot be challenged, because it runs release 0.8.0.
+    pub fn heard(&mut self, now: MonotonicTime, id: NodeId, writer: u64) {
+        let Some(tracked) = self.tracked(id, writer) else { return };
 
         // A ping proves liveness only once it is `PING_CONFIRMATION_DELAY` old. Pings are stored at most that often, so
         // that frequent ones cannot displace the one that is old enough.
@@ -127,8 +147,13 @@ impl ProcessRegistry {
         if newest_ping.is_none_or(|at| now >= at + PING_CONFIRMATION_DELAY) {
             tracked.last_pings = [Some(now), newest_ping];
         }
+    }
 
-        let Some(batch) = batch else { return };
+    /// Records the store's latest batch number, which the pings of a serving process include.
+    pub fn record_batch(&mut self, id: NodeId, writer: u64, batch: Option<u64>) {
+        let (Some(batch), Some(processes)) = (batch, self.nodes.get_mut(&id)) else { return };
+        let Some(tracked) = processes.iter_mut().find(|tracked| tracked.process.writer == writer) else { return };
+
         tracked.process.batch = tracked.process.batch.max(batch);
         let starts_serving = tracked.serving_order.is_none();
         let is_persist_due = tracked.process.batch >= tracked.persisted_batch.saturating_add(PERSIST_INTERVAL_BATCHES);
@@ -147,8 +172,10 @@ impl ProcessRegistry {
     /// after the process died, while another of its connections still looks open. A live process pings again within 2
     /// s.
     pub fn forget_pings(&mut self, id: NodeId, writer: u64) {
-        let processes = self.nodes.get_mut(&id).into_iter().flatten();
-        processes.filter(|tracked| tracked.process.writer == writer).for_each(|tracked| tracked.last_pings = [None; 2]);
+        if let Some(tracked) = self.tracked(id, writer) {
+            tracked.last_pings = [None; 2];
+            tracked.answered_challenge = None;
+        }
     }
 
     /// Records that one of a process's connections closed.
@@ -179,9 +206,10 @@ fn other_processes(
     let others = processes.iter().filter(|tracked| tracked.process.writer != writer);
     let reported = others.map(|tracked| {
         let has_pinged = tracked.last_pings.into_iter().flatten().any(proves_liveness);
+        let has_answered = tracked.answered_challenge.is_some_and(|sent_at| sent_at >= since);
         let liveness = match tracked.connections {
             0 => ProcessLiveness::Gone,
-            _ if has_pinged => ProcessLiveness::Alive,
+            _ if has_answered || has_pinged => ProcessLiveness::Alive,
             _ => ProcessLiveness::Connected,
         };
         OtherProcess { process: tracked.process, sign: liveness, served: tracked.serving_order.is_some() }

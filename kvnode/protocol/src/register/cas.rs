@@ -231,7 +231,7 @@ impl Cas {
         (cas, step)
     }
 
-    /// Makes the stamps of created keys specific to a cluster, so that an ETag from before a restore matches nothing.
+    /// Makes the stamps of created keys specific to a cluster without a GC horizon, as release 0.8.0 created them.
     ///
     /// All proposers of a cluster use the same origin: a proposal that lost must not have a higher stamp than the one
     /// that won. Its time is 0, so every plain write is still ordered after it.

@@ -12,7 +12,8 @@
 use super::super::record::Version;
 use super::super::stamp::Stamp;
 
-/// The GC horizon of an epoch, in microseconds of stamp time; 0 until the first one is set.
+/// The GC horizon of an epoch, in microseconds of stamp time. It starts at the ring's creation, or at 0 in a ring of
+/// release 0.8.0 or earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub struct GcHorizon {
     /// New writes get later stamps, and missed writes up to this time are no longer resent.

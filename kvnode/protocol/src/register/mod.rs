@@ -1,7 +1,8 @@
 //! The register protocol: one linearizable register per key over N replicas.
 //!
 //! This is ABD (Attiya, Bar-Noy, Dolev, JACM 1995) with multiple writers (Lynch and Shvartsman 1997). If replicas
-//! differ, a read writes its result back before returning it. A write first learns the highest stamp of a quorum.
+//! differ, a read writes its result back before returning it. A write first learns the highest stamp of a quorum,
+//! which three replicas can do while they store it.
 //!
 //! A coordinator runs one state machine per request ([`get::QuorumRead`], [`put::QuorumWrite`]), and replicas serve its
 //! [`ReplicaRequest`]s. A conditional write ([`cas::Cas`]) chains several of them with votes ([`vote::Vote`]). An
@@ -45,6 +46,17 @@ pub enum ReplicaRequest {
     LatestVersion { partition: PartitionId, key: Key },
     /// Merge this record. The replica replies once it or a newer one is durable.
     Write { partition: PartitionId, key: Key, record: Record },
+    /// A client's plain write, from its coordinator to a peer. The peer refuses it after the deadline, and completes it
+    /// if the coordinator fails.
+    Put {
+        partition: PartitionId,
+        key: Key,
+        record: Record,
+        /// The deadline, in microseconds of the coordinator's wall clock.
+        until: u64,
+        /// An offer gets [`ReplicaReply::Offered`]. Any other put is merged like a `Write`.
+        is_offer: bool,
+    },
     /// Durably promise to reject lower ballots, and report the newest version and proposal.
     Prepare { partition: PartitionId, key: Key, ballot: Ballot },
     /// Durably accept a proposal, unless a higher ballot was promised.
@@ -62,17 +74,18 @@ impl ReplicaRequest {
             | Self::ReadVersion { partition, .. }
             | Self::LatestVersion { partition, .. }
             | Self::Write { partition, .. }
+            | Self::Put { partition, .. }
             | Self::Prepare { partition, .. }
             | Self::Accept { partition, .. }
             | Self::Decide { partition, .. } => *partition,
         }
     }
 
-    /// Returns the key and the stamp that are durable if the reply is [`ReplicaReply::Written`].
+    /// Returns the key and the stamp that are durable if the reply [says so](ReplicaReply::is_stored).
     #[must_use]
     pub fn written(&self) -> Option<(&Key, Stamp)> {
         match self {
-            Self::Write { key, record, .. } => Some((key, record.stamp)),
+            Self::Write { key, record, .. } | Self::Put { key, record, .. } => Some((key, record.stamp)),
             Self::Decide { key, proposal, .. } => Some((key, proposal.stamp)),
             _ => None,
         }
@@ -88,6 +101,12 @@ pub enum ReplicaReply {
     Version(Version),
     /// To `Write`: a record at or above the one sent is durable on this replica.
     Written,
+    /// To an offer.
+    Offered {
+        verdict: OfferVerdict,
+        /// The replica's version before the offer.
+        previous: Version,
+    },
     /// To `Prepare`: the replica will reject all lower ballots.
     Promised {
         /// The version of the key's durable record.
@@ -104,6 +123,25 @@ pub enum ReplicaReply {
     },
     /// The replica refused the request. A write may still be applied; see [`ReplicaRefusal::may_have_acted`].
     Refused(ReplicaRefusal),
+}
+
+impl ReplicaReply {
+    /// Whether the request's record, or a newer one, is durable on the replica.
+    #[must_use]
+    pub fn is_stored(&self) -> bool {
+        matches!(self, Self::Written | Self::Offered { verdict: OfferVerdict::Stored, .. })
+    }
+}
+
+/// What a replica did with an offered record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OfferVerdict {
+    /// The replica had no higher stamp, and the record is durable.
+    Stored,
+    /// Like `Stored`, but the replica adopted another epoch meanwhile, so this is no acknowledgement.
+    StoredInOldEpoch,
+    /// The replica has a higher stamp, and stored nothing.
+    Superseded,
 }
 
 /// The reason that a replica refused a request. A retry, later or under another epoch, may succeed.

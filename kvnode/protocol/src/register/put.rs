@@ -6,6 +6,12 @@
 //! store hints. A write that cannot get enough acknowledgements is refused before it is sent, because a definite
 //! failure is more useful than an unknown outcome. The machine reads no clock; the caller issues the stamp on
 //! [`WriteProgress::NeedStamp`].
+//!
+//! A client's write goes to [the peers first](QuorumWrite::with_peers_first), and `offer` saves it round 1.
+
+mod offer;
+#[cfg(test)]
+mod tests;
 
 use super::super::quorum::Consistency;
 use super::super::record::{Record, Version};
@@ -30,12 +36,23 @@ pub struct QuorumWrite {
     record: Option<Record>,
     may_be_applied: bool,
     result_reported: bool,
+    /// The coordinator's own replica, if it comes last.
+    own: Option<ReplicaIndex>,
+    /// Set until a peer has stored the record, if the peers come first.
+    awaits_peer_copy: bool,
+    /// The replicas that get the record once a peer has stored it. They count as asked.
+    held_back: Vec<ReplicaIndex>,
+    will_offer: bool,
+    /// The highest version for which a peer refused the offer.
+    superseding: Option<Version>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WritePhase {
     Version,
     Stamping,
+    /// The record is offered, and no peer is known to have stored it.
+    Offer,
     Write,
     Finished,
 }
@@ -45,9 +62,9 @@ enum WritePhase {
 pub enum WriteProgress {
     /// Waiting for replies.
     Pending,
-    /// Issue a stamp above `highest.stamp` and call [`QuorumWrite::write`].
+    /// Issue a stamp above `highest.stamp` and call [`QuorumWrite::write`]. This recurs if the peers refuse an offer.
     NeedStamp {
-        /// The highest version known to a quorum; [`Version::NONE`] if round 1 was skipped.
+        /// The highest version of the replicas that were asked.
         highest: Version,
     },
     /// The write succeeded. More events may follow until [`QuorumWrite::is_settled`].
@@ -65,7 +82,17 @@ impl QuorumWrite {
         consistency: Consistency,
         out: &mut Vec<SendRequest>,
     ) -> (Self, WriteProgress) {
-        let participants = participants.into();
+        let mut put = Self::new(participants.into(), zones, consistency);
+        if consistency == Consistency::One {
+            put.phase = WritePhase::Stamping;
+            return (put, WriteProgress::NeedStamp { highest: Version::NONE });
+        }
+        put.ask_for_versions(put.versions_required, out);
+        (put, WriteProgress::Pending)
+    }
+
+    /// Builds a write in round 1 that has sent nothing.
+    fn new(participants: Participants<'_>, zones: &[u8], consistency: Consistency) -> Self {
         let replica_count = participants.preference.len().min(MAX_PARTICIPANTS);
         let mut replica_zones = [0; MAX_PARTICIPANTS];
         replica_zones[..replica_count].copy_from_slice(&zones[..replica_count]);
@@ -73,7 +100,7 @@ impl QuorumWrite {
         let acks_required = consistency.required(participants.copies());
         // Two zones are enough for the write to survive the loss of one.
         let zones_required = count_distinct(&replica_zones[..replica_count]).min(2).min(acks_required);
-        let mut put = Self {
+        Self {
             replicas: QuorumTracker::new(participants),
             zones: replica_zones,
             phase: WritePhase::Version,
@@ -84,33 +111,35 @@ impl QuorumWrite {
             record: None,
             may_be_applied: false,
             result_reported: false,
-        };
-
-        if consistency == Consistency::One {
-            put.phase = WritePhase::Stamping;
-            return (put, WriteProgress::NeedStamp { highest: Version::NONE });
+            own: None,
+            awaits_peer_copy: false,
+            held_back: Vec::new(),
+            will_offer: false,
+            superseding: None,
         }
+    }
 
-        // Round 1 asks only a quorum. `try_ask_next` returns false when no replica is left.
-        while put.replicas.asked() < put.versions_required && put.try_ask_next(out) {}
-        (put, WriteProgress::Pending)
+    /// Keeps the record off the coordinator's disk, as its `own` copy and as a hint, until a peer has stored it.
+    ///
+    /// Otherwise a coordinator that fails could hold the only copy, and bring it back long after the write has failed.
+    /// The write must need more than one acknowledgement.
+    #[must_use]
+    pub fn with_peers_first(self, own: Option<ReplicaIndex>) -> Self {
+        debug_assert!(self.acks_required > 1, "a write that waits for a peer needs that peer anyway");
+        Self { own, awaits_peer_copy: true, ..self }
     }
 
     /// Starts a write of a record that was chosen by a vote: its stamp is given, so call [`QuorumWrite::write`] at
     /// once.
     #[must_use]
     pub fn of_chosen<'a>(asked: impl Into<Participants<'a>>, zones: &[u8], consistency: Consistency) -> Self {
-        let (put, _) = Self::start(asked, zones, consistency, &mut Vec::new());
-        Self { phase: WritePhase::Stamping, ..put }
+        Self { phase: WritePhase::Stamping, ..Self::new(asked.into(), zones, consistency) }
     }
 
     /// Starts a write with [`Consistency::One`] on a node that is not a replica. Its clock has not seen the key's
     /// earlier stamps, so it first asks one replica for the version.
     pub fn start_after_one_version(asked: Participants<'_>, zones: &[u8], out: &mut Vec<SendRequest>) -> Self {
-        // `of_chosen` builds a write that has sent nothing. It is then set back to round 1.
-        let mut put = Self::of_chosen(asked, zones, Consistency::One);
-        put.phase = WritePhase::Version;
-        put.versions_required = 1;
+        let mut put = Self { versions_required: 1, ..Self::new(asked, zones, Consistency::One) };
         put.ask_another_replica(out);
         put
     }
@@ -123,11 +152,11 @@ impl QuorumWrite {
         can_send_to: impl Fn(ReplicaIndex) -> bool,
         out: &mut Vec<SendRequest>,
     ) -> WriteProgress {
-        debug_assert!(self.phase == WritePhase::Stamping, "round 2 starts once, after round 1");
-        debug_assert!(record.stamp > self.highest.stamp, "a write is stamped above every version that it saw");
+        debug_assert!(self.phase == WritePhase::Stamping, "round 2 starts after round 1");
 
         // Both rounds use one tracker, and the replies of round 1 must not count as acknowledgements.
         self.replicas.reset();
+        self.held_back.clear();
         while let Some(to) = self.replicas.ask_next() {
             if !can_send_to(to) {
                 self.replicas.failed(to, None);
@@ -143,11 +172,22 @@ impl QuorumWrite {
             return WriteProgress::Failed(failure);
         }
 
-        self.phase = WritePhase::Write;
+        let (phase, ask) = if std::mem::take(&mut self.will_offer) {
+            (WritePhase::Offer, ReplicaRequestKind::Offer)
+        } else {
+            (WritePhase::Write, ReplicaRequestKind::Write)
+        };
+        self.phase = phase;
         self.record = Some(record);
-        let asked = self.replicas.preferred().filter(|replica| self.replicas.is_awaited(*replica));
-        out.extend(asked.map(|to| SendRequest { to, ask: ReplicaRequestKind::Write }));
+        self.held_back.extend(self.own);
+        out.extend(self.outstanding().map(|to| SendRequest { to, ask }));
         WriteProgress::Pending
+    }
+
+    /// Returns the highest known version that the record replaces.
+    #[must_use]
+    pub fn replaced_version(&self) -> Version {
+        self.highest
     }
 
     /// Returns the record being written, once it is stamped.
@@ -166,13 +206,22 @@ impl QuorumWrite {
             {
                 WriteProgress::Pending
             }
-            (_, QuorumEvent::Reply { from, reply: ReplicaReply::Refused(refusal), .. }) => {
-                self.on_failure(from, Some(refusal), refusal.may_have_acted(), out)
+            (_, QuorumEvent::Reply { from, ask, reply: ReplicaReply::Refused(refusal) }) => {
+                // A replica that adopts an epoch while it stores an offer says so in its verdict.
+                let is_unstored_offer =
+                    ask == ReplicaRequestKind::Offer && matches!(refusal, ReplicaRefusal::WrongEpoch { .. });
+                self.on_failure(from, Some(refusal), refusal.may_have_acted() && !is_unstored_offer, out)
             }
             (WritePhase::Version, QuorumEvent::Reply { from, reply: ReplicaReply::Version(version), .. }) => {
                 self.on_version(from, version)
             }
-            (WritePhase::Write, QuorumEvent::Reply { from, reply: ReplicaReply::Written, .. }) => self.on_ack(from),
+            (WritePhase::Write, QuorumEvent::Reply { from, reply: ReplicaReply::Written, .. }) => {
+                self.on_ack(from, out)
+            }
+            (
+                WritePhase::Offer | WritePhase::Write,
+                QuorumEvent::Reply { from, reply: ReplicaReply::Offered { verdict, previous }, .. },
+            ) => self.on_offer_reply(from, verdict, previous, out),
             // A reply of the wrong kind means a faulty peer, which may have applied the write.
             (_, QuorumEvent::Reply { from, .. }) => {
                 let may_have_acted = true;
@@ -185,7 +234,7 @@ impl QuorumWrite {
                 self.ask_another_replica(out);
                 WriteProgress::Pending
             }
-            (WritePhase::Write, QuorumEvent::Hedge) => WriteProgress::Pending,
+            (WritePhase::Offer | WritePhase::Write, QuorumEvent::Hedge) => WriteProgress::Pending,
             (_, QuorumEvent::Deadline) => self.on_deadline(),
         }
     }
@@ -210,8 +259,15 @@ impl QuorumWrite {
 
     /// Returns the replicas that need a hint: those that may have missed a write that may be stored elsewhere.
     pub fn missed(&self) -> impl Iterator<Item = ReplicaIndex> + '_ {
-        let needs_hints = self.may_be_applied && self.record.is_some();
+        let needs_hints = self.may_be_applied && self.record.is_some() && !self.awaits_peer_copy;
         self.replicas.failures().filter(move |_| needs_hints)
+    }
+
+    /// Returns the replicas whose reply to a request is outstanding.
+    pub fn outstanding(&self) -> impl Iterator<Item = ReplicaIndex> + '_ {
+        self.replicas
+            .preferred()
+            .filter(|replica| self.replicas.is_awaited(*replica) && !self.held_back.contains(replica))
     }
 
     /// True when no reply is awaited any more.
@@ -221,7 +277,8 @@ impl QuorumWrite {
     }
 
     fn expects(&self, from: ReplicaIndex, ask: ReplicaRequestKind) -> bool {
-        self.replicas.is_awaited(from) && (ask == ReplicaRequestKind::Write) == (self.phase == WritePhase::Write)
+        self.replicas.is_awaited(from)
+            && (ask == ReplicaRequestKind::LatestVersion) == (self.phase == WritePhase::Version)
     }
 
     fn on_version(&mut self, from: ReplicaIndex, version: Version) -> WriteProgress {
@@ -229,7 +286,7 @@ impl QuorumWrite {
         if version.outranks(self.highest) {
             self.highest = version;
         }
-        if self.replicas.answers() < self.versions_required {
+        if self.replicas.answers() < self.versions_required && !self.will_offer {
             return WriteProgress::Pending;
         }
         self.phase = WritePhase::Stamping;
@@ -237,10 +294,11 @@ impl QuorumWrite {
     }
 
     /// Counts an acknowledgement of round 2, and reports success once.
-    fn on_ack(&mut self, from: ReplicaIndex) -> WriteProgress {
+    fn on_ack(&mut self, from: ReplicaIndex, out: &mut Vec<SendRequest>) -> WriteProgress {
         let stamp = self.record.as_ref().map_or(Stamp::ZERO, |record| record.stamp);
         self.replicas.answered(from, stamp);
-        self.may_be_applied = true;
+        self.on_peer_copy(out);
+
         let enough = self.replicas.answers() >= self.acks_required && self.zones_acknowledged() >= self.zones_required;
         if enough && !self.result_reported {
             self.result_reported = true;
@@ -248,6 +306,17 @@ impl QuorumWrite {
         }
         // A write that can no longer succeed may have waited only to learn whether any replica applied it.
         self.fail_if_quorum_impossible()
+    }
+
+    /// Notes that the record is stored, and sends it to the replicas that waited for that.
+    fn on_peer_copy(&mut self, out: &mut Vec<SendRequest>) {
+        self.may_be_applied = true;
+        self.awaits_peer_copy = false;
+        self.send_held_back(out);
+    }
+
+    fn send_held_back(&mut self, out: &mut Vec<SendRequest>) {
+        out.extend(self.held_back.drain(..).map(|to| SendRequest { to, ask: ReplicaRequestKind::Write }));
     }
 
     /// Handles a replica's failure. Round 1 asks another replica instead; round 2 has already asked them all. `refusal`
@@ -269,7 +338,15 @@ impl QuorumWrite {
             self.ask_another_replica(out);
             return WriteProgress::Pending;
         }
+
         self.may_be_applied |= may_have_acted;
+        if self.phase == WritePhase::Offer {
+            return self.end_offer_if_unstored();
+        }
+        // Without a peer that may still store the record, the own replica never gets it.
+        if self.outstanding().next().is_none() {
+            self.held_back.drain(..).for_each(|own| self.replicas.failed(own, None));
+        }
         self.fail_if_quorum_impossible()
     }
 
@@ -302,7 +379,7 @@ impl QuorumWrite {
 
     /// Handles the deadline. Replicas that have not replied count as failed, but may have applied the write.
     fn on_deadline(&mut self) -> WriteProgress {
-        let is_record_sent = self.phase == WritePhase::Write;
+        let is_record_sent = self.phase != WritePhase::Version;
         let required = if is_record_sent { self.acks_required } else { self.versions_required };
         let failure = self.replicas.too_late(required, is_record_sent);
         self.may_be_applied |= is_record_sent;
@@ -315,101 +392,23 @@ impl QuorumWrite {
         if self.result_reported { WriteProgress::Pending } else { WriteProgress::Failed(failure) }
     }
 
-    /// Asks one more replica, or both nodes of a moving one.
+    /// Asks one more replica for its version, or both nodes of a moving one. That rules out an offer.
     fn ask_another_replica(&mut self, out: &mut Vec<SendRequest>) {
-        let enough = self.replicas.asked() + 1;
-        while self.replicas.asked() < enough && self.try_ask_next(out) {}
+        self.will_offer = false;
+        self.ask_for_versions(self.versions_required.max(self.replicas.asked() + 1), out);
     }
 
-    fn try_ask_next(&mut self, out: &mut Vec<SendRequest>) -> bool {
-        let next = self.replicas.ask_next();
-        out.extend(next.map(|to| SendRequest { to, ask: ReplicaRequestKind::LatestVersion }));
-        next.is_some()
+    /// Asks further replicas for their versions, until `count` are asked or none is left.
+    fn ask_for_versions(&mut self, count: usize, out: &mut Vec<SendRequest>) {
+        while self.replicas.asked() < count
+            && let Some(to) = self.replicas.ask_next()
+        {
+            out.push(SendRequest { to, ask: ReplicaRequestKind::LatestVersion });
+        }
     }
 }
 
 /// Counts the distinct numbers in a short slice.
 fn count_distinct(zones: &[u8]) -> usize {
     zones.iter().enumerate().filter(|(position, zone)| !zones[..*position].contains(zone)).count()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::record::Content;
-
-    /// Checks whether a write is sent to three replicas in `zones` when only those in `reached` are reachable.
-    fn check(consistency: Consistency, zones: [u8; 3], reached: [bool; 3], sent: bool) {
-        let (mut out, preference) = (Vec::new(), [0, 1, 2].map(ReplicaIndex));
-        let (mut put, mut progress) = QuorumWrite::start(&preference, &zones, consistency, &mut out);
-        for from in preference {
-            if progress == WriteProgress::Pending {
-                let (ask, reply) = (ReplicaRequestKind::LatestVersion, ReplicaReply::Version(Version::NONE));
-                progress = put.on_event(QuorumEvent::Reply { from, ask, reply }, &mut out);
-            }
-        }
-        assert_eq!(progress, WriteProgress::NeedStamp { highest: Version::NONE });
-        out.clear();
-        let record = Record { stamp: Stamp { time: 1, writer: 1, rmw: 0 }, content: Content::Tombstone };
-        let progress = put.write(record, |replica| reached[replica.index()], &mut out);
-        let context = format!("{consistency:?} {zones:?} {reached:?}");
-        if sent {
-            assert_eq!(progress, WriteProgress::Pending, "{context}");
-            assert_eq!(out.len(), reached.iter().filter(|reached| **reached).count(), "{context}");
-        } else {
-            assert!(
-                matches!(progress, WriteProgress::Failed(QuorumFailure { may_be_applied: false, .. })),
-                "{context}"
-            );
-            assert!(out.is_empty() && put.is_settled() && put.missed().count() == 0, "{context}");
-        }
-    }
-
-    /// Feeds the replies of three replicas to a write; `None` is a broken connection. If the write fails, returns
-    /// whether it may be applied and how many replicas need a hint.
-    fn failed_after(replies: &[Option<ReplicaReply>]) -> Option<(bool, usize)> {
-        let (mut out, preference) = (Vec::new(), [0, 1, 2].map(ReplicaIndex));
-        let mut put = QuorumWrite::of_chosen(&preference, &[0, 1, 2], Consistency::Quorum);
-        let record = Record { stamp: Stamp { time: 1, writer: 1, rmw: 0 }, content: Content::Tombstone };
-        let mut progress = put.write(record, |_| true, &mut out);
-        for (from, reply) in preference.into_iter().zip(replies) {
-            assert_eq!(progress, WriteProgress::Pending);
-            let ask = ReplicaRequestKind::Write;
-            let event = match reply.clone() {
-                Some(reply) => QuorumEvent::Reply { from, ask, reply },
-                None => QuorumEvent::Unreached { from, ask, may_have_acted: true },
-            };
-            progress = put.on_event(event, &mut out);
-        }
-        match progress {
-            WriteProgress::Failed(failure) => Some((failure.may_be_applied, put.missed().count())),
-            _ => None,
-        }
-    }
-
-    #[test]
-    fn write_refused_by_all_is_not_applied() {
-        let full = || Some(ReplicaReply::Refused(ReplicaRefusal::DiskFull));
-        assert_eq!(failed_after(&[full(), full()]), None, "the third may still take it");
-        assert_eq!(failed_after(&[full(), full(), full()]), Some((false, 0)));
-        assert_eq!(failed_after(&[full(), full(), Some(ReplicaReply::Written)]), Some((true, 2)));
-        assert_eq!(failed_after(&[full(), full(), None]), Some((true, 3)));
-        assert_eq!(failed_after(&[Some(ReplicaReply::Written), full(), full()]), Some((true, 2)));
-        assert_eq!(failed_after(&[Some(ReplicaReply::Refused(ReplicaRefusal::StoreFailed)), full()]), Some((true, 2)));
-    }
-
-    #[test]
-    fn a_write_that_cannot_succeed_is_refused_before_it_is_sent() {
-        use Consistency::{All, One, Quorum};
-        let (apart, two_zones, together) = ([0, 1, 2], [0, 0, 2], [0, 0, 0]);
-        check(All, apart, [true, true, true], true);
-        check(All, apart, [true, true, false], false);
-        check(Quorum, apart, [true, true, false], true);
-        check(Quorum, apart, [true, false, false], false);
-        // Two acknowledgements can be had, but only from one zone.
-        check(Quorum, two_zones, [true, true, false], false);
-        check(Quorum, two_zones, [true, false, true], true);
-        check(Quorum, together, [true, true, false], true);
-        check(One, apart, [true, false, false], true);
-    }
 }

@@ -72,6 +72,8 @@ pub enum ReplicaRequestKind {
     LatestVersion,
     /// Merge the operation's record into the replica's store.
     Write,
+    /// Store the operation's record, unless the replica has a higher stamp.
+    Offer,
     /// Promise to refuse lower ballots.
     Prepare,
     /// Vote for the operation's proposal.

@@ -224,6 +224,14 @@ impl RingEpoch {
         })?)
     }
 
+    /// Gives a first epoch the time of its creation as its GC horizon, which all stamps of the cluster then exceed.
+    ///
+    /// So they exceed those of any cluster that this one replaces, and fencing tokens keep rising across a restore.
+    pub fn created_at(self, micros: u64) -> Result<Self, FirstEpochError> {
+        debug_assert!(self.number() == EpochNumber(1), "later horizons are announced first");
+        Ok(Self::new(UncheckedEpoch { floor: GcHorizon { announced: micros, in_force: micros }, ..self.draft })?)
+    }
+
     /// Decodes an epoch. Non-canonical encodings are rejected, so equal epochs have equal bytes.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
         let draft = codec::decode(bytes)?;

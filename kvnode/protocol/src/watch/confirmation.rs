@@ -53,6 +53,17 @@ impl Confirmed {
     }
 }
 
+/// Returns the replica whose record a follower delivers: the follower itself, or else the replica in its zone.
+#[must_use]
+pub fn supplier_for(ring: &RingEpoch, follower: NodeId, key: &Key) -> Option<NodeId> {
+    let partition = ring.partition_of(key);
+    if ring.is_replica(partition, follower) {
+        return Some(follower);
+    }
+    let zone = &ring.node(follower)?.zone;
+    ring.replicas(partition).find(|node| node.zone == *zone).map(|node| node.id)
+}
+
 /// One replica's confirmation of a key's highest reported stamp.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Confirmation {

@@ -7,10 +7,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::confirmation::{Confirmation, Confirmed, Required};
+use super::confirmation::{Confirmation, Confirmed, Required, supplier_for};
 use super::expiries::{ExpiryQueue, TrackedExpiry};
 use super::feed::FeedPage;
-use super::keys::{KeyRead, KeyReadQueue};
+use super::keys::{AwaitedReports, KeyRead, KeyReadQueue};
 use super::polls::{OpenPolls, Poll};
 use super::scopes::{WatchScope, WatchScopes};
 use super::sources::FeedSources;
@@ -133,6 +133,7 @@ impl FeedFollower {
         &mut self,
         &Poll { node, since: requested, number, .. }: &Poll,
         (page, confirmed): (&FeedPage, Confirmed),
+        own_id: NodeId,
         is_watched: impl Fn(&Key) -> bool,
         now: MonotonicTime,
     ) {
@@ -154,7 +155,9 @@ impl FeedFollower {
 
             // The key is copied, because it may outlive its page by far.
             let key = entry.key.detached();
-            let is_new_in_page = self.keys.report((&key, entry.stamp), (node, page.first), quorum, now);
+            let supplier = self.sources.ring().and_then(|ring| supplier_for(ring, own_id, &key));
+            let awaited = AwaitedReports { quorum, supplier: supplier.filter(|node| self.sources.is_heard(*node)) };
+            let is_new_in_page = self.keys.report((&key, entry.stamp), (node, page.first), awaited, now);
             if is_new_in_page {
                 unread_keys += 1;
             }

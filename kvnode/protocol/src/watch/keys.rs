@@ -17,6 +17,8 @@ use crate::stamp::Stamp;
 
 /// How long to wait for reports from a quorum before reading anyway.
 const QUORUM_REPORT_WAIT: Duration = Duration::from_millis(30);
+/// How much longer to wait for the supplier's report, which saves the read. The coordinator of a put stores it last.
+const SUPPLIER_REPORT_WAIT: Duration = Duration::from_millis(10);
 /// Maximum backoff between reads that find an older stamp than was reported.
 const MAX_READ_BACKOFF: Duration = Duration::from_secs(2);
 /// The backoff reaches its maximum after this many doublings.
@@ -83,6 +85,14 @@ impl PendingKey {
     }
 }
 
+/// The reports that a key's read waits for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AwaitedReports {
+    pub quorum: usize,
+    /// The reachable node whose record can be delivered without a read.
+    pub supplier: Option<NodeId>,
+}
+
 /// A key to be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRead {
@@ -143,7 +153,7 @@ impl KeyReadQueue {
         &mut self,
         (key, stamp): (&Key, Stamp),
         from: (NodeId, FeedPosition),
-        quorum: usize,
+        awaited: AwaitedReports,
         now: MonotonicTime,
     ) -> bool {
         let read_by = now + QUORUM_REPORT_WAIT;
@@ -162,19 +172,27 @@ impl KeyReadQueue {
             pending.confirmations.clear();
         }
         let (reporter, _) = from;
-        if stamp == pending.stamp && !pending.reporters.contains(&reporter) {
+        let is_new_reporter = stamp == pending.stamp && !pending.reporters.contains(&reporter);
+        if is_new_reporter {
             pending.reporters.push(reporter);
         }
 
-        // Only the report that completes the quorum ends the wait. Later ones must not cut a retry's backoff short.
-        let has_quorum = pending.reporters.len() >= quorum;
+        // Only the awaited reports end the wait. Others must not cut a retry's backoff short.
+        let has_quorum = pending.reporters.len() >= awaited.quorum;
+        let is_first_of_supplier = is_new_reporter && awaited.supplier == Some(reporter);
         if let KeyReadState::Later(at) = pending.state
             && has_quorum
-            && !pending.has_quorum
+            && (!pending.has_quorum || is_first_of_supplier)
         {
             self.delayed.remove(&(at, key.clone()));
-            pending.state = KeyReadState::Ready;
-            self.ready.push_back(key.clone());
+            if awaited.supplier.is_none_or(|supplier| pending.reporters.contains(&supplier)) {
+                pending.state = KeyReadState::Ready;
+                self.ready.push_back(key.clone());
+            } else {
+                let read_by = at.min(now + SUPPLIER_REPORT_WAIT);
+                pending.state = KeyReadState::Later(read_by);
+                self.delayed.insert((read_by, key.clone()));
+            }
         }
         pending.has_quorum = has_quorum;
 
@@ -355,14 +373,15 @@ mod tests {
         let at = |millis| MonotonicTime::default() + Duration::from_millis(millis);
         let stamp = |time| Stamp { time, ..Stamp::ZERO };
         let page = |node| (NodeId::from_bits(node), FeedPosition { process: 1, number: 1 });
-        keys.report((&key, stamp(1)), page(1), 2, at(0));
+        let awaited = AwaitedReports { quorum: 2, supplier: None };
+        keys.report((&key, stamp(1)), page(1), awaited, at(0));
         for millis in [1000, 2000] {
             let read = keys.next(at(millis)).expect("a quorum read");
             keys.read(&read, Some(ObservedVersion::default()), at(millis));
         }
         let read = keys.next(at(3000)).filter(|read| read.of_all).expect("a read of all replicas");
         for node in 1..=3 {
-            keys.report((&key, stamp(2)), page(node), 2, at(3001));
+            keys.report((&key, stamp(2)), page(node), awaited, at(3001));
         }
         keys.read(&read, Some(ObservedVersion { stamp: stamp(1), ended: false }), at(3002));
         assert_eq!(keys.next(at(3002)).map(|read| read.key), Some(key));

@@ -26,7 +26,7 @@ use crate::updates;
 /// Keys that only the steps of a plan write.
 pub(crate) const COLD_KEYS: [&str; 6] = ["k/cold0", "k/cold1", "k/cold2", "k/cold3", "k/cold4", "k/cold5"];
 /// The only key that is written with `consistency=one`.
-const WEAK_KEY: &str = "w/weak";
+pub(crate) const WEAK_KEY: &str = "w/weak";
 /// A flood has this many clients on each key, with this many requests each: more than the 72 results that a key stores.
 const FLOOD_CLIENTS: usize = 2;
 const FLOOD_REQUESTS: usize = 40;
@@ -153,6 +153,7 @@ impl<'a> PendingWrite<'a> {
             from,
             to: from,
             verdict: WriteOutcome::Unknown,
+            plain_through: None,
         });
         Self { sim, value: writes.len() - 1 }
     }
@@ -164,6 +165,7 @@ impl<'a> PendingWrite<'a> {
     /// Sends the write once, without an idempotency key. `etag` belongs to the value that the condition expects.
     pub(crate) async fn send(self, node: usize, consistency: &str, etag: Option<&str>) -> WriteOutcome {
         let request = self.request(consistency, etag);
+        self.sim.history.borrow_mut().writes[self.value].plain_through = request.is_plain().then_some(node);
         self.sim.trace(format_args!(
             "  #{} -> {} {request} {:?}",
             self.value,
@@ -281,6 +283,9 @@ async fn send_batch(sim: &Sim, node: usize, pending_writes: Vec<PendingWrite<'_>
         }
     };
     let operations: Vec<_> = pending_writes.iter().map(operation).collect();
+    for pending_write in &pending_writes {
+        sim.history.borrow_mut().writes[pending_write.value].plain_through = Some(node);
+    }
     sim.trace(format_args!("  batch -> {} {}", NODE_NAMES[node], json!(operations)));
     let response = SimRequest::new("POST /v1/batch").json(&json!({ "operations": operations })).send(sim, node).await;
     let results = response.as_ref().ok().and_then(SimResponse::json::<BatchResponse>);

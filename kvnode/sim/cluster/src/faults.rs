@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::clients::{self, COLD_KEYS};
 use crate::plan::{NODE_NAMES, ScenarioStep};
 use crate::run::{Sim, sleep_millis};
-use crate::{churn, crowd, health, nodes, operator, recovery};
+use crate::{churn, crowd, failed_puts, health, nodes, operator, recovery};
 
 impl ScenarioStep {
     /// Whether requests may fail from this step on, although they would have succeeded just before it.
@@ -43,6 +43,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
     match step {
         RestSeconds(seconds) => sim.resting_until.set(Some(time::now() + Duration::from_secs(seconds))),
         ExpectPrompt => expect_promptness(sim).await,
+        ExpectTimelyPuts => failed_puts::start_checking(sim),
         ExpectHealthy => health::expect_healthy(sim).await,
         ExpectReady(expected) => health::expect_ready(sim, &expected).await,
         Excuse(index) => sim.promptness.excuse(index),
@@ -88,6 +89,7 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
         Compact => drop(operator::post(sim, "compact", None).await),
         Reclaim(index) => drop(operator::post_to(sim, index, "reclaim", None).await),
         PutCold(index) => clients::put_batch(sim, index, &COLD_KEYS, Some(Duration::from_secs(1800))).await,
+        BeginColdWrites(index) => failed_puts::begin_cold_writes(sim, index),
         SwapCold(index) => clients::compare_and_swap_all(sim, index, &COLD_KEYS).await,
         RaceCold => race_for_cold_keys(sim).await,
         Churn(index) => churn::create_garbage(sim, index).await,

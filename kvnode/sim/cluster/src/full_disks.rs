@@ -44,8 +44,11 @@ async fn check_operations(sim: &Rc<Sim>) -> Result<(), String> {
         }
     };
     execute(|member| ScenarioStep::Disk(member, Fault::Filled)).await;
-    // The coordinator does not know of the full disks yet, so one replica may store this.
-    put(OVERWRITTEN_KEY, WriteCondition::None, "quorum").await;
+    // The coordinator does not know of the other full disks yet, so its peer with space may store this.
+    let coordinator = full.first().copied().unwrap_or(node);
+    PendingWrite::begin(sim, OVERWRITTEN_KEY, false, WriteCondition::None, None)
+        .send(coordinator, "quorum", None)
+        .await;
     execute(ScenarioStep::Kill).await;
     execute(ScenarioStep::Start).await;
     sleep_millis(15_000).await;

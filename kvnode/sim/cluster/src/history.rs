@@ -42,6 +42,8 @@ pub(crate) struct RecordedWrite {
     pub(crate) from: u64,
     pub(crate) to: u64,
     pub(crate) verdict: WriteOutcome,
+    /// The node that got the write, if it has neither a condition nor an idempotency key.
+    pub(crate) plain_through: Option<usize>,
 }
 
 /// A successful read at `quorum` or `all`.

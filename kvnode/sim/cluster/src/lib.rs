@@ -4,6 +4,7 @@
 //! `clients`, `crowd` and `watchers` use the REST API through `http`. `history` and `linearizable` check what they saw,
 //! `stores` what the disks hold, and `recovery`, `new_writes` and `full_disks` that the cluster works after the faults.
 //! `retries` repeats requests as the shipped clients do, and `promptness` bounds their waits.
+//! `failed_puts` bounds how late a put can take effect.
 //! `health` checks the verdict against the faults, and `failing_nodes` against what the clients saw.
 //! `scale` measures large clusters. `docs/internals/simulator.md` says how to use it.
 
@@ -12,6 +13,7 @@ mod churn;
 mod cli;
 mod clients;
 mod crowd;
+mod failed_puts;
 mod failing_nodes;
 mod faults;
 mod full_disks;

@@ -37,6 +37,8 @@ pub(crate) enum ScenarioStep {
     ExpectPrompt,
     /// Lifts that bound for requests through one node, until the next `ExpectPrompt`.
     Excuse(usize),
+    /// From now on, a plain write must take effect within a bound, or never. The plan may harm only one node.
+    ExpectTimelyPuts,
     /// Checks at once that all nodes report HEALTHY and are ready.
     ExpectHealthy,
     /// Checks at once which of the first three nodes are ready.
@@ -102,6 +104,8 @@ pub(crate) enum ScenarioStep {
     Reclaim(usize),
     /// Writes all cold keys through a node. Other clients only read those, so their state lasts.
     PutCold(usize),
+    /// Starts plain writes of all cold keys through a node, and does not wait for them.
+    BeginColdWrites(usize),
     /// Writes each cold key on the condition that it has not changed.
     SwapCold(usize),
     /// Conditionally writes each cold key, like `SwapCold`, but through all nodes at once.
@@ -274,7 +278,8 @@ impl Plan {
             workload,
             steps,
             has_successor,
-            without: None,
+            // The rings of release 0.8.0 and earlier start without a GC horizon.
+            without: (seed % 4 == 3 && !has_successor).then_some(Safeguard::FirstHorizon),
         };
         match theme_number {
             1 | 2 => themes::one_faulty_node(&mut theme, &plan),
@@ -283,6 +288,7 @@ impl Plan {
             5 if theme.random() => themes::wrong_zone(&mut theme, &plan),
             5 => single_node(theme, &plan),
             6 if theme.random() => themes::crowded_key(&mut theme, &plan),
+            7 if theme.random() => themes::failed_coordinator(&mut theme, &plan),
             _ => plan,
         }
     }

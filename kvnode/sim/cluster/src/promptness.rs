@@ -9,12 +9,18 @@ use std::time::Duration;
 use kvnode_api::types::{BatchResponse, Problem};
 use kvsim_world::time::{self, Instant};
 
+use crate::history::{self, RecordedWrite, WriteOutcome};
 use crate::http::{SendFailure, SimRequest, SimResponse};
+use crate::linearizable::nanos;
 use crate::plan::NODE_NAMES;
 use crate::run::{Rule, Sim};
 
 /// The longest wait that the guarantee allows with fast links and disks.
 const BOUND: Duration = Duration::from_secs(1);
+/// A key is quiet if no other node has written it for this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
+/// Two writes can collide if they are this close: a round trip and a sync, as the guarantee bounds them.
+const COLLISION_WINDOW: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(crate) struct Promptness {
@@ -60,6 +66,9 @@ pub(crate) fn check(
         _ => response.is_decided(),
     });
     if !is_decided || took > BOUND {
+        if is_first_collision(sim, node, request, took) {
+            return sim.count("first collisions beside a silent node", 1);
+        }
         let result = result.as_ref().map(|it| (it.status, it.json::<Problem>().map(|it| (it.kind, it.detail))));
         let at = time::age().as_secs_f64();
         sim.fail(
@@ -67,4 +76,27 @@ pub(crate) fn check(
             format!("{request} through {} ends at {at:.3}, after {took:.0?}, as {result:?}", NODE_NAMES[node]),
         );
     }
+}
+
+/// Whether a request has a plain write that met one through another node, on a key that had been quiet.
+fn is_first_collision(sim: &Sim, node: usize, request: &SimRequest, took: Duration) -> bool {
+    let began = history::now() - nanos(took);
+    let history = sim.history.borrow();
+    let plain_writes = || history.writes.iter().filter(|write| write.plain_through.is_some());
+    let mut own_writes = plain_writes().filter(|write| write.plain_through == Some(node) && write.from == began);
+
+    let has_met_first_rival = |own: &RecordedWrite| {
+        let rivals = || plain_writes().filter(|write| write.key == own.key && write.plain_through != Some(node));
+        // A rival that finished just before may not have reached this node yet.
+        let (quiet_from, quiet_to) = (began.saturating_sub(nanos(QUIET_PERIOD)), began - nanos(COLLISION_WINDOW));
+        let is_recent = |rival: &RecordedWrite| {
+            rival.verdict == WriteOutcome::Applied && rival.from >= quiet_from && rival.to < quiet_to
+        };
+        let is_concurrent = |rival: &RecordedWrite| {
+            let is_running = rival.verdict == WriteOutcome::Unknown && rival.to == rival.from;
+            rival.from <= began + nanos(COLLISION_WINDOW) && (is_running || rival.to >= quiet_to)
+        };
+        rivals().any(is_concurrent) && !rivals().any(is_recent)
+    };
+    request.is_plain() && !request.line.starts_with("GET") && own_writes.any(has_met_first_rival)
 }

@@ -193,7 +193,8 @@ async fn replicas_agree(sim: &Sim, node: usize, key: &str) -> Result<(), String>
 async fn count_daily_repair(sim: &Sim, node: usize) {
     let status = SimRequest::new("GET /v1/cluster").fetch::<ClusterDocument>(sim, node).await;
     let has_run = status.and_then(|status| status.this_node.repair).is_some_and(|it| it.number == 0 && it.compared > 0);
-    let is_for_gc = sim.stores.borrow().ring().is_some_and(|ring| ring.floor().announced > 0);
+    let is_for_gc =
+        sim.stores.borrow().ring().is_some_and(|ring| ring.floor().announced > sim.stores.borrow().first_horizon());
     sim.count("daily repairs", u64::from(has_run && !is_for_gc));
 }
 
@@ -292,15 +293,26 @@ async fn check_writes_with_dead_node(sim: &Sim, dead: usize, node: usize) -> Res
     require(is_prompt, || format!("a write ends as {verdict:?} after {took:?} while only {} is dead", NODE_NAMES[dead]))
 }
 
-/// Replaces the cluster by an empty one and creates the keys again, as a restore does. No ETag may recur.
+/// Replaces the cluster by an empty one and creates the keys again, as a restore does. No ETag may recur, and versions
+/// must keep rising if the clocks were right.
 pub(crate) async fn check_successor(sim: &Rc<Sim>) {
     sim.trace(format_args!("a new cluster replaces this one"));
     (0..sim.plan.hosts).for_each(|node| faults::wipe(sim, node));
     sim.stores.take();
-    if form_cluster(sim).await {
-        let keys = sim.history.borrow().keys();
-        for key in &keys {
-            eventually(sim, Rule::Liveness, async || overwrite(sim, 0, key).await).await;
+    let old_etags = sim.history.borrow().etags.clone();
+    if !form_cluster(sim).await {
+        return;
+    }
+
+    let keys = sim.history.borrow().keys();
+    for key in &keys {
+        eventually(sim, Rule::Liveness, async || overwrite(sim, 0, key).await).await;
+    }
+    let history = sim.history.borrow();
+    for (key, old_etag) in old_etags.keys().filter(|_| !sim.plan.has_wrong_clock()) {
+        let (_, new_etag) = &history.last_seen[key];
+        if clients::min_stamp_for_etag(new_etag) <= clients::min_stamp_for_etag(old_etag) {
+            sim.fail(Rule::RisingVersions, format!("{key} has {new_etag} in the new cluster, after {old_etag}"));
         }
     }
 }

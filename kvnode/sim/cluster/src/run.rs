@@ -34,6 +34,7 @@ use crate::{clients, faults, health, operator, recovery, updates, watchers};
 ///   wrong time. It may also do so for a conditional write without `Kv-Issued` whose ETag is more than 8 writes old.
 /// - For 70 s after all replicas of a key have crashed, a new write whose idempotency key has no issue time may be
 ///   `forgotten`.
+/// - Beside a silent node, the first two plain writes that collide on a quiet key may be slow or have an unknown outcome.
 /// - A key may lose a write if one of its replicas is corrupted and another is lost.
 /// - A forced recovery after two lost stores may lose writes. From then on, only `OneRing`, `UniqueEtags` and
 ///   `Liveness` are checked.
@@ -51,15 +52,20 @@ pub(crate) enum Rule {
     Deleted,
     /// An ETag never names two values of a key, on any disk or in a cluster that replaces this one.
     UniqueEtags,
+    /// Guarantee 8: a key's versions in a cluster that replaces this one are higher than any in this one.
+    RisingVersions,
     /// Guarantee 4: all epochs that any node has stored form one chain.
     OneRing,
     /// Guarantee 5: a 503 is `not_applied`, and a write that is reported as not applied is never seen.
     HonestErrors,
-    /// Guarantees 2 and 5: all attempts of a request that are decided have the same result.
+    /// Guarantees 2 and 5: all attempts of a request that are decided have the same result, and no plain write is
+    /// stored under two stamps.
     AtMostOnce,
     /// Guarantee 9: while only one node is faulty, every request through another node is decided within 1 s. If the
     /// fault is in the disk, so is every request through that node.
     Prompt,
+    /// Guarantee 10: while only one node is faulty, a plain write takes effect within 10 s of its deadline, or never.
+    TimelyPuts,
     /// Guarantee 7: a watcher never gets a value after a newer one, and its view ends up equal to what reads return. A
     /// watcher of one key gets no put twice in a row.
     Watchers,
@@ -134,6 +140,7 @@ pub(crate) struct Sim {
     /// Set when the faults have ended. Clients finish, and watchers stay connected.
     pub(crate) is_ending: Cell<bool>,
     pub(crate) promptness: Promptness,
+    pub(crate) expects_timely_puts: Cell<bool>,
     pub(crate) client_results: ClientResults,
     pub(crate) seen_updates: RefCell<updates::UpdateObservations>,
     /// Clients start no request before this time.
@@ -166,6 +173,7 @@ impl Sim {
             ambush,
             is_ending,
             promptness,
+            expects_timely_puts: Cell::new(false),
             client_results: ClientResults::default(),
             seen_updates,
             resting_until,

@@ -7,14 +7,13 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 76] = [
+const ALL_SAFEGUARDS: [Safeguard; 84] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
     Safeguard::ConfirmedClocks,
     Safeguard::SettledExpiry,
     Safeguard::UnsettledValuesStay,
-    Safeguard::ClusterInEtags,
     Safeguard::EpochInEtags,
     Safeguard::UnknownRetries,
     Safeguard::OldCursorsReset,
@@ -84,6 +83,15 @@ const ALL_SAFEGUARDS: [Safeguard; 76] = [
     Safeguard::SlowCommitsFail,
     Safeguard::VotedWritesCount,
     Safeguard::CachedBeforeEviction,
+    Safeguard::OwnCopyLast,
+    Safeguard::OffersAboveOwnVersion,
+    Safeguard::OffersCompared,
+    Safeguard::BothRefusals,
+    Safeguard::UnsettledPutsCompleted,
+    Safeguard::LatePutsRefused,
+    Safeguard::NoOffersOnBusyKeys,
+    Safeguard::FirstHorizon,
+    Safeguard::LivenessChallenges,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

@@ -20,6 +20,7 @@ use protocol::ring::rebuild::{RebuildProgress, check_fence};
 use protocol::stamp::Stamp;
 
 use crate::ambush::{self, AmbushTrigger};
+use crate::failed_puts;
 use crate::plan::{NODE_NAMES, ScenarioStep};
 use crate::run::{Rule, Sim};
 
@@ -108,6 +109,11 @@ impl DurableStores {
     /// The highest epoch that any store holds.
     pub(crate) fn ring(&self) -> Option<&Arc<RingEpoch>> {
         self.epochs.values().next_back()
+    }
+
+    /// The GC horizon with which the ring was created.
+    pub(crate) fn first_horizon(&self) -> u64 {
+        self.epochs.values().next().map_or(0, |ring| ring.floor().announced)
     }
 
     /// Returns the number of stores that were wiped or quarantined, and then replaced.
@@ -313,6 +319,7 @@ impl DurableStores {
     }
 
     fn on_record(&mut self, sim: &Sim, store_id: StoreId, key: &Key, record: &Record) -> AmbushTrigger {
+        failed_puts::check(sim, self, key, record.stamp);
         let is_removed = self.is_removed(store_id);
         let was_proposed = self.stores.values().any(|store| store.proposed.get(key) == Some(&record.stamp));
         let store = self.stores.entry(store_id).or_default();
@@ -338,6 +345,12 @@ impl DurableStores {
         }
         if version.is_value && *facts.values.entry(stamp).or_insert_with(|| record.content.clone()) != record.content {
             sim.fail(Rule::UniqueEtags, format!("{}: two different values are stored as {stamp}", key_as_str(key)));
+        }
+        // The clients of these keys never write a value twice.
+        let is_unique_put = version.is_value && stamp.rmw == 0 && key.as_bytes().starts_with(b"k/");
+        let is_same_put = |(other, content): (&Stamp, &Content)| *other != stamp && *content == record.content;
+        if is_unique_put && facts.values.iter().any(is_same_put) {
+            sim.fail(Rule::AtMostOnce, format!("{}: a put is stored under a second stamp, {stamp}", key_as_str(key)));
         }
         // A deciding vote stores the record instead of the proposal, so `on_votes` does not count it.
         if was_proposed && stamp > facts.chosen {
@@ -436,6 +449,19 @@ impl DurableStores {
     fn replica_versions(&self, key: &Key) -> Vec<Version> {
         let replicas = self.ring().into_iter().flat_map(|ring| ring.replicas(ring.partition_of(key)));
         replicas.map(|node| self.of_node(node.id).map_or(Version::NONE, |store| store.version(key))).collect()
+    }
+
+    /// Returns the key and the stamp of each record on any disk.
+    pub(crate) fn stored_stamps(&self) -> impl Iterator<Item = (&Key, Stamp)> {
+        self.stores.values().flat_map(|store| &store.records).map(|(key, version)| (key, version.stamp))
+    }
+
+    /// Whether a quorum of a key's replicas has never held this stamp or a higher one.
+    pub(crate) fn is_missed_by_a_quorum(&self, key: &Key, stamp: Stamp) -> bool {
+        let lacks = |node: &RingNode| {
+            self.of_node(node.id).and_then(|store| store.highest.get(key)).is_none_or(|highest| *highest < stamp)
+        };
+        self.ring().is_some_and(|ring| ring.copies_among(ring.partition_of(key), lacks) >= quorum_size(ring))
     }
 
     /// Whether one replica has erased a value that another still holds.

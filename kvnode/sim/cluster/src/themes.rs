@@ -2,7 +2,7 @@
 //!
 //! The bound on waits applies only while a single node is faulty. A late attempt is dangerous only after its result has
 //! been evicted or lost. Health must follow a fault only if it lasts. A zone's wrong clocks win only beside a second
-//! fault. Each theme replaces the steps of the plan that it is given.
+//! fault. A failed put returns only if no later one has replaced it. Each theme replaces the steps of the plan that it is given.
 
 use kvsim_world::disk::Fault;
 use rand::RngExt as _;
@@ -68,6 +68,33 @@ fn single_fault(random: &mut StdRng, members: usize) -> Vec<ScenarioStep> {
 
 pub(crate) fn rolling_restart(members: usize) -> Vec<ScenarioStep> {
     (0..members).flat_map(|node| [Excuse(node), Restart(node), ExpectPrompt]).collect()
+}
+
+/// Fails a node in the middle of the plain writes that it coordinates, and brings it back at once or much later.
+pub(crate) fn failed_coordinator(random: &mut StdRng, plan: &Plan) -> Plan {
+    let node = random.random_range(0..plan.members);
+    let other = (node + random.random_range(1..plan.members)) % plan.members;
+    let (fault, ending) = match random.random_range(0..6) {
+        0 => (vec![Kill(node)], vec![Start(node)]),
+        1 => (vec![PowerCut(node)], vec![Start(node)]),
+        2 => (vec![Isolate(node)], vec![Heal]),
+        3 => (vec![CutStreams(node)], vec![Heal]),
+        4 => (vec![Pause(node)], vec![Resume(node)]),
+        _ => (vec![Isolate(node), Pause(node)], vec![Heal, Resume(node)]),
+    };
+
+    let mut steps = vec![PutCold(node), WaitMillis(1500), ExpectTimelyPuts];
+    // A link that has just failed keeps the writes, or their acknowledgements, from one of the peers.
+    steps.extend(pick(random, &[None, Some(Cut(node, other)), Some(Cut(node, other)), Some(Cut(other, node))]));
+    steps.extend([BeginColdWrites(node), WaitMillis(random.random_range(0..9))]);
+    steps.extend(fault);
+    let seconds_away = pick(random, &[1, 4, 14, 14, 40, 70]);
+    steps.extend([RestSeconds(seconds_away), WaitMillis(1000 * seconds_away), SwapCold(other)]);
+    steps.extend(ending);
+    steps.push(WaitMillis(3000));
+
+    let workload = Workload { watchers: plan.workload.watchers.min(2), ..plan.workload };
+    Plan { hosts: plan.members, workload, steps, has_successor: false, ..*plan }
 }
 
 /// Holds attempts in the proxy or in a paused node, while their results are evicted and perhaps lost from memory.

@@ -218,7 +218,7 @@ impl Drop for ActiveRequest<'_> {
     }
 }
 
-fn key_checksum(key: &Key) -> u32 {
+pub(super) fn key_checksum(key: &Key) -> u32 {
     crc32fast::hash(key.as_bytes())
 }
 

@@ -8,7 +8,7 @@ use std::time::Instant;
 use protocol::quorum::Consistency;
 use protocol::register::acceptor::{Ballot, Proposal};
 use protocol::register::deciding_vote::{DecidingOutcome, DecidingVote};
-use protocol::register::replicas::{QuorumEvent, ReplicaIndex, ReplicaRequestKind};
+use protocol::register::replicas::{QuorumEvent, ReplicaIndex, ReplicaRequestKind, SendRequest};
 use protocol::register::vote::VoteProgress;
 use protocol::register::{ReplicaReply, ReplicaRequest};
 use tokio::sync::oneshot;
@@ -90,7 +90,7 @@ fn first_voter(OperationContext { coordinator, route, .. }: &OperationContext) -
     if coordinator.disk_full_failure(route, Consistency::Quorum).is_some() {
         return None;
     }
-    route.preference().iter().copied().find(|replica| route.is_self(*replica))
+    route.own_replica()
 }
 
 /// Returns this replica's durable vote; `None` if the disk is too slow.
@@ -183,12 +183,8 @@ impl OperationMachine for DecidingFlight {
     }
 
     /// Builds a request to a replica. A vote is sent as `Decide`, which also has the replica write the record.
-    fn request(
-        &self,
-        kind: ReplicaRequestKind,
-        OperationContext { route, key, .. }: &OperationContext,
-    ) -> ReplicaRequest {
-        if kind == ReplicaRequestKind::Accept {
+    fn request(&self, send: SendRequest, OperationContext { route, key, .. }: &OperationContext) -> ReplicaRequest {
+        if send.ask == ReplicaRequestKind::Accept {
             return ReplicaRequest::Decide {
                 partition: route.partition,
                 key: key.clone(),
@@ -196,7 +192,7 @@ impl OperationMachine for DecidingFlight {
                 proposal: self.proposal.clone(),
             };
         }
-        request::build_replica_request(kind, route, key, RequestPayload::Record(self.proposal.record.as_ref()))
+        request::build_replica_request(send.ask, route, key, RequestPayload::Record(self.proposal.record.as_ref()))
     }
 
     fn may_hedge(&self) -> bool {

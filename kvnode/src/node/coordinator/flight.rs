@@ -83,8 +83,8 @@ pub(super) trait OperationMachine: Send + Sized + 'static {
     fn on_wake(&mut self, _now: Instant, _target: &OperationContext) -> FlightAction {
         FlightAction::Wait
     }
-    /// Builds the full replica request of kind `ask`.
-    fn request(&self, ask: ReplicaRequestKind, target: &OperationContext) -> ReplicaRequest;
+    /// Builds the full request that the machine asked for.
+    fn request(&self, send: replicas::SendRequest, target: &OperationContext) -> ReplicaRequest;
     /// Whether there may be a replica that has not been asked.
     fn may_hedge(&self) -> bool;
     /// Completes the operation. No lock is held, and shutdown waits for the call to return.
@@ -164,13 +164,13 @@ impl<M: OperationMachine> InFlightOperation<M> {
         let needs_clock = !is_first_round && !state.sends.is_empty() && machine.may_hedge();
         let sent_at = if needs_clock { clock::monotonic_now() } else { target.started_at };
 
-        for replicas::SendRequest { to, ask } in state.sends.drain(..) {
+        for send @ replicas::SendRequest { to, ask } in state.sends.drain(..) {
             state.awaited_since[to.index()] = Some(sent_at);
             debug_assert!(to.index() < target.route.nodes().len(), "an operation asks only the replicas of its route");
             outbox.push(OutgoingRequest {
                 node: target.route.node(to),
                 epoch: target.route.epoch_number(),
-                request: machine.request(ask, target),
+                request: machine.request(send, target),
                 deadline: target.options.deadline,
                 origin: M::ORIGIN,
                 sharing,

@@ -6,7 +6,7 @@
 //! twice under two stamps.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -18,6 +18,7 @@ use super::failure::{Applied, timed_out, unreachable_replicas, with_context};
 use super::route::KeyRoute;
 use super::state::Coordinator;
 use super::write;
+use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions, WriteReceipt};
 use crate::peer::{
     CallError, FailureKind, ForwardReply, ForwardedOperation, OperationFailure, PeerReply, PeerRequest, TrafficClass,
@@ -133,12 +134,6 @@ async fn next_reply<A: Future>(pending: &mut FuturesUnordered<A>, hedge_at: Opti
     }
 }
 
-/// Converts a deadline to this node's wall clock, which its peers can compare with their own.
-pub(super) fn wall_micros_at(deadline: Instant) -> u64 {
-    let remaining = deadline.saturating_duration_since(clock::monotonic_now());
-    clock::wall_micros().saturating_add(u64::try_from(remaining.as_micros()).unwrap_or(u64::MAX))
-}
-
 /// Forwards the operation to one replica. Returns `Next`, with any failure worth reporting, if it is safe to try
 /// another.
 async fn forward_to(
@@ -148,7 +143,7 @@ async fn forward_to(
     node: NodeId,
     deadline: Instant,
 ) -> ForwardAttempt {
-    let until = wall_micros_at(deadline);
+    let until = clocks::wall_micros_at(deadline);
     let request = PeerRequest::ForwardUntil { until, epoch: route.epoch_number(), operation: operation.clone() };
     let applied = if is_read(operation) { Applied::No } else { Applied::Maybe };
 

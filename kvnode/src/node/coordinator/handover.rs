@@ -17,6 +17,7 @@ use super::key_queue::ProposedWrite;
 use super::route::KeyRoute;
 use super::state::Coordinator;
 use super::{failure, forward, queued_writes};
+use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions, UpdateReceipt};
 use crate::peer::wire::update::{ForwardedWrite, QueuedWrite, UpdateMessage};
 use crate::peer::{CallError, FailureKind, ForwardReply, PeerReply, PeerRequest, TrafficClass};
@@ -62,7 +63,7 @@ async fn send_to_peer(
     options: OperationOptions,
 ) -> HandoverResult {
     let forwarded = ForwardedWrite {
-        until: forward::wall_micros_at(options.deadline),
+        until: clocks::wall_micros_at(options.deadline),
         epoch: route.epoch_number(),
         key: key.clone(),
         consistency: options.consistency,

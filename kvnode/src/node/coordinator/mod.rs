@@ -3,7 +3,8 @@
 //! Reading order: `dispatch` (the entry points), `state`, `route` and `routing` (which replicas, in which order),
 //! `flight` (an operation in flight), `outbox` (its messages), `schedule` (its timers), `request` (reads and votes),
 //! `write`, `batch`, `conditional`, `forward`, `listing` with `scan_plan`, `explain`. `failure`, `hedging` and
-//! `key_queue` support them, and `client_results` collects how they ended.
+//! `key_queue` support them, and `client_results` collects how they ended. `offers` decides whether a put takes one
+//! round, and `put_completion` completes the `unsettled_puts` of a failed coordinator.
 //!
 //! Conditional writes and updates enter at `updates`. `conditional` chooses their proposer with the help of
 //! `contention`, and `handover` brings them there. `queued_writes` queues them in `turns` for `proposer`, which uses
@@ -24,8 +25,10 @@ mod handover;
 mod hedging;
 mod key_queue;
 pub(super) mod listing;
+mod offers;
 mod outbox;
 mod proposer;
+pub(super) mod put_completion;
 mod queued_writes;
 mod request;
 mod result_cache;
@@ -38,5 +41,6 @@ pub(super) mod state;
 #[cfg(test)]
 mod tests;
 mod turns;
+mod unsettled_puts;
 pub(super) mod updates;
 mod write;

@@ -87,7 +87,7 @@ impl OutgoingRequest {
     /// Returns the bytes that the request adds to a shared message; `None` if it needs its own.
     fn shared_bytes(&self) -> Option<usize> {
         let (key, record) = match &self.request {
-            ReplicaRequest::Write { key, record, .. } => (key, Some(record)),
+            ReplicaRequest::Write { key, record, .. } | ReplicaRequest::Put { key, record, .. } => (key, Some(record)),
             ReplicaRequest::Accept { key, proposal, .. } | ReplicaRequest::Decide { key, proposal, .. } => {
                 (key, proposal.record.as_ref())
             }

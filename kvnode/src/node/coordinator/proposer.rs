@@ -187,10 +187,7 @@ impl Proposer {
             }
         }
 
-        // An ETag from before a restore into a new cluster must match nothing.
-        if Safeguard::ClusterInEtags.is_on() {
-            cas.set_cluster(self.route.epoch.cluster());
-        }
+        cas.set_cluster(self.route.epoch.cluster());
 
         // A condition such as `If-Match: *` can hold again when the write is retried. `pin_name` retains the outcome of
         // such a write for longer, so that a late retry is not applied twice.

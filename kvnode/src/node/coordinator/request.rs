@@ -11,7 +11,9 @@ use protocol::quorum::Consistency;
 use protocol::record::{Content, Record, Version};
 use protocol::register::acceptor::{Ballot, Proposal};
 use protocol::register::get::{self, QuorumRead};
-use protocol::register::replicas::{QuorumEvent, QuorumFailure, QuorumFailureKind, ReplicaIndex, ReplicaRequestKind};
+use protocol::register::replicas::{
+    QuorumEvent, QuorumFailure, QuorumFailureKind, ReplicaIndex, ReplicaRequestKind, SendRequest,
+};
 use protocol::register::vote::{self, Vote};
 use protocol::register::{ReplicaRefusal, ReplicaReply, ReplicaRequest};
 use tokio::sync::oneshot;
@@ -65,6 +67,7 @@ pub(super) fn build_replica_request(
         (
             ReplicaRequestKind::ReadVersion
             | ReplicaRequestKind::Write
+            | ReplicaRequestKind::Offer
             | ReplicaRequestKind::Prepare
             | ReplicaRequestKind::Accept,
             _,
@@ -112,8 +115,8 @@ impl OperationMachine for ReadOperation {
         if matches!(self.progress, get::ReadProgress::Pending) { FlightAction::Wait } else { FlightAction::Finish }
     }
 
-    fn request(&self, ask: ReplicaRequestKind, target: &OperationContext) -> ReplicaRequest {
-        build_replica_request(ask, &target.route, &target.key, RequestPayload::Record(self.machine.record()))
+    fn request(&self, send: SendRequest, target: &OperationContext) -> ReplicaRequest {
+        build_replica_request(send.ask, &target.route, &target.key, RequestPayload::Record(self.machine.record()))
     }
 
     fn may_hedge(&self) -> bool {
@@ -264,7 +267,7 @@ impl OperationMachine for VoteOperation {
         self.on_event(QuorumEvent::Hedge, target, &mut Sends::new())
     }
 
-    fn request(&self, _ask: ReplicaRequestKind, _target: &OperationContext) -> ReplicaRequest {
+    fn request(&self, _send: SendRequest, _target: &OperationContext) -> ReplicaRequest {
         self.request.clone()
     }
 
@@ -326,9 +329,12 @@ pub(super) fn to_operation_error(route: &KeyRoute, failure: QuorumFailure) -> Fa
         QuorumFailureKind::Refused(ReplicaRefusal::Overloaded) => FailureKind::Overloaded,
         QuorumFailureKind::Refused(ReplicaRefusal::DiskFull) => FailureKind::DiskFull,
         QuorumFailureKind::Refused(ReplicaRefusal::StoreFailed) => FailureKind::StoreFailed,
-        QuorumFailureKind::Refused(ReplicaRefusal::Expired) => FailureKind::Deadline,
+        // `Expired` comes before the real deadline only from a replica that has yet to see this node's clock change.
         QuorumFailureKind::Refused(
-            ReplicaRefusal::WrongEpoch { .. } | ReplicaRefusal::NotReplica | ReplicaRefusal::Rebuilding,
+            ReplicaRefusal::WrongEpoch { .. }
+            | ReplicaRefusal::NotReplica
+            | ReplicaRefusal::Rebuilding
+            | ReplicaRefusal::Expired,
         ) => FailureKind::QuorumUnavailable,
     };
 

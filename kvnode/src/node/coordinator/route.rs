@@ -23,6 +23,8 @@ pub(super) struct KeyRoute {
     count: usize,
     moving: Option<MovingReplica>,
     this: NodeId,
+    /// Whether no replica is ranked last for being unreachable, draining or slow.
+    pub(super) is_healthy: bool,
 }
 
 impl KeyRoute {
@@ -64,7 +66,8 @@ impl KeyRoute {
 
         let moving = if excluded_by_test.is_none() { moving } else { None };
         let (order, count) = routing::rank_replicas(&candidates[..count]);
-        Self { epoch, partition, nodes, zones, order, count, moving, this }
+        let is_healthy = candidates[..count].iter().all(|candidate| candidate.usable);
+        Self { epoch, partition, nodes, zones, order, count, moving, this, is_healthy }
     }
 
     /// Returns this route with the nodes that match `is_first` moved to the front.
@@ -101,6 +104,16 @@ impl KeyRoute {
 
     pub(super) fn is_self(&self, replica: ReplicaIndex) -> bool {
         self.node(replica) == self.this
+    }
+
+    /// Returns this node's replica, if it is one.
+    pub(super) fn own_replica(&self) -> Option<ReplicaIndex> {
+        self.preference().iter().copied().find(|replica| self.is_self(*replica))
+    }
+
+    /// Returns the nodes other than this one.
+    pub(super) fn peers(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.nodes().iter().copied().filter(|node| *node != self.this)
     }
 
     pub(super) fn name(&self, replica: ReplicaIndex) -> Option<NodeName> {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::outbox::{OperationCallbacks, Outbox, ReplicaTransport};
+use super::outbox::{OperationCallbacks, Outbox, OutgoingRequest, ReplicaTransport};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
 
@@ -135,9 +135,12 @@ impl OperationSchedule {
 
     /// Sends requests after the tasks that are ready now have added theirs.
     pub(super) fn defer(&self, mut outbox: Outbox) {
-        // Local lookups gain nothing from waiting, and would all run on one thread.
-        let mut at_once: Outbox =
-            outbox.extract_if(.., |request| request.node == self.links.id && request.is_lookup()).collect();
+        // Local lookups gain nothing from waiting, and would all run on one thread. The exception is the lone lookup
+        // before an offer, whose reply causes the first requests to peers.
+        let is_alone = outbox.len() == 1;
+        let is_urgent =
+            |request: &mut OutgoingRequest| request.node == self.links.id && request.is_lookup() && !is_alone;
+        let mut at_once: Outbox = outbox.extract_if(.., is_urgent).collect();
 
         let mut state = self.state.lock();
         if state.sweep_at.is_none() {

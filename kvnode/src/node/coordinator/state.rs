@@ -21,11 +21,13 @@ use super::contention::KeyActivities;
 use super::failure::no_ring;
 use super::hedging::{self, AvoidedNodes, HedgeBudget, SLOW_PEER_PENALTY};
 use super::key_queue::KeyQueues;
+use super::offers::BusyKeys;
 use super::outbox::ReplicaTransport;
 use super::result_cache::ResultCache;
 use super::route::KeyRoute;
 use super::routing::ReplicaCandidate;
 use super::schedule::OperationSchedule;
+use super::unsettled_puts::{SettledPuts, UnsettledPuts};
 use crate::metrics::Metrics;
 use crate::node::membership::members::Members;
 use crate::node::operation::FailedOperation;
@@ -77,6 +79,9 @@ pub(in crate::node) struct Coordinator {
     pub(super) activities: KeyActivities,
     pub(super) results: ResultCache,
     pub(super) settled: SettledExpiries,
+    pub(super) busy_keys: BusyKeys,
+    pub(in crate::node) unsettled_puts: UnsettledPuts,
+    pub(super) settled_puts: SettledPuts,
     pub(in crate::node) client_results: ClientResults,
     /// When a replica last refused an operation for its epoch, which means that nodes are adopting the next one.
     pub(super) last_epoch_mismatch: Mutex<Option<Instant>>,
@@ -84,6 +89,8 @@ pub(in crate::node) struct Coordinator {
     slow_replicas: AvoidedNodes,
     /// The replicas that did not respond to forwarded work.
     pub(super) silent_proposers: AvoidedNodes,
+    /// The peers that were late with a put or failed it, and get no offers.
+    pub(super) unreliable_peers: AvoidedNodes,
 }
 
 impl Coordinator {
@@ -110,10 +117,14 @@ impl Coordinator {
             activities: KeyActivities::new(rand::random()),
             results: ResultCache::load(&parts.storage),
             settled: SettledExpiries::default(),
+            busy_keys: BusyKeys::default(),
+            unsettled_puts: UnsettledPuts::default(),
+            settled_puts: SettledPuts::default(),
             client_results: ClientResults::default(),
             last_epoch_mismatch: Mutex::default(),
             slow_replicas: AvoidedNodes::default(),
             silent_proposers: AvoidedNodes::default(),
+            unreliable_peers: AvoidedNodes::default(),
         }
     }
 
@@ -182,10 +193,17 @@ impl Coordinator {
         self.peers.latency(node).map_or(Duration::ZERO, |latency| latency.mean)
     }
 
-    /// Updates the hybrid clock, the kept ballots and the key's activity from a peer's request to this replica.
+    /// Updates the hybrid clock, the kept ballots, the unsettled puts and the key's activity from a peer's request.
     pub(in crate::node) fn observe_request(&self, from: NodeId, request: &ReplicaRequest) {
         if let Some((_, stamp)) = request.written() {
             self.replica.observe(stamp);
+        }
+        if let ReplicaRequest::Put { key, record, .. } = request {
+            let now = clock::monotonic_now();
+            self.busy_keys.mark_busy(key, now);
+            if Safeguard::UnsettledPutsCompleted.is_on() {
+                self.unsettled_puts.insert(record.stamp, key, now);
+            }
         }
         if let ReplicaRequest::Prepare { key, ballot, .. } = request {
             // The peer's ballot outbids any lower one that this node kept for the key's next write.

@@ -193,6 +193,12 @@ async fn the_schedule_ends_a_write_at_its_deadline() {
     let mut long = Box::pin(nodes[0].node.put(key(1), value(1), options()));
     assert!(long.as_mut().now_or_never().is_none());
     let failed = nodes[0].node.put(key(2), value(1), short).await.expect_err("no quorum");
+    // The paused peers may have stored the offer.
+    assert_eq!((failed.failure.kind, failed.failure.may_be_applied), (crate::peer::FailureKind::Deadline, true));
+
+    // They are late now, so the next put starts by reading versions, and never sends its record.
+    let short = OperationOptions { deadline: clock::monotonic_now() + Duration::from_millis(30), ..options() };
+    let failed = nodes[0].node.put(key(3), value(1), short).await.expect_err("no quorum");
     assert_eq!((failed.failure.kind, failed.failure.may_be_applied), (crate::peer::FailureKind::Deadline, false));
 }
 

@@ -2,20 +2,26 @@
 //!
 //! The write is a `flight`, so it completes even if the client disconnects. If the ring changes during the write, the
 //! same record is sent again under the new epoch.
+//!
+//! A client's write at quorum is a *put*. It reaches the peers before this node's own disk, carries its deadline, and is
+//! reported to them once it has settled. So it takes effect soon or never, even if this node fails.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use protocol::key::Key;
 use protocol::quorum::Consistency;
-use protocol::record::{Content, Record, Value};
+use protocol::record::{Content, Record, Value, Version};
 use protocol::register::put::{QuorumWrite, WriteProgress};
-use protocol::register::replicas::{QuorumEvent, QuorumFailure, QuorumFailureKind, ReplicaRequestKind};
-use protocol::register::{ReplicaRefusal, ReplicaRequest};
+use protocol::register::replicas::{
+    QuorumEvent, QuorumFailure, QuorumFailureKind, ReplicaIndex, ReplicaRequestKind, SendRequest,
+};
+use protocol::register::{OfferVerdict, ReplicaRefusal, ReplicaReply, ReplicaRequest};
 use tokio::sync::oneshot;
 
 use super::failure::{self, Applied};
 use super::flight::{self, FlightAction, OperationContext, OperationMachine, Sends};
+use super::offers::{LATE_MARGIN, UNRELIABLE_DURATION};
 use super::outbox::{MessageSharing, Outbox};
 use super::request::{self, RequestPayload, build_replica_request, to_operation_error};
 use super::route::KeyRoute;
@@ -25,6 +31,7 @@ use crate::node::operation::{FailedOperation, OperationOptions, PutValue, WriteR
 use crate::node::replica::fence;
 use crate::peer::{FailureKind, OperationFailure};
 use crate::runtime::clock;
+use crate::runtime::safeguard::Safeguard;
 use crate::storage::WriteOrigin;
 
 /// How long to retry a write that a rebuilding replica refused.
@@ -96,45 +103,63 @@ pub(super) fn write_with_callback(target: OperationContext, input: WriteInput, o
 
 /// Starts a write, and leaves its first requests in the outbox.
 pub(super) fn start(target: OperationContext, input: WriteInput, on_result: impl WriteCallback, outbox: &mut Outbox) {
-    let participants = target.route.participants();
-    let zones = target.route.zones();
+    let route = &target.route;
     let consistency = target.options.consistency;
     let stores_new_value = matches!(input, WriteInput::New(Some(_)));
-    if stores_new_value && let Some(failure) = target.coordinator.disk_full_failure(&target.route, consistency) {
-        return on_result(Err(to_operation_error(&target.route, failure)));
+    if stores_new_value && let Some(failure) = target.coordinator.disk_full_failure(route, consistency) {
+        return on_result(Err(to_operation_error(route, failure)));
     }
 
     // A chosen record won a Paxos vote and has its stamp. The content of a new write is kept until it gets one.
-    let is_chosen = matches!(input, WriteInput::Chosen(_));
     let mut sends = Sends::new();
-    let (machine, progress, content) = match input {
-        WriteInput::New(value) if consistency == Consistency::One && !target.route.includes_self() => {
-            // This node's clock has not seen the key's earlier stamps, so one replica is asked for its version first.
-            let machine = QuorumWrite::start_after_one_version(participants, zones, &mut sends);
-            (machine, WriteProgress::Pending, Some(value.map_or(Content::Tombstone, Content::Value)))
-        }
+    let (mut writer, progress) = match input {
         WriteInput::New(value) => {
-            let (machine, progress) = QuorumWrite::start(participants, zones, consistency, &mut sends);
-            (machine, progress, Some(value.map_or(Content::Tombstone, Content::Value)))
+            // With fewer than three replicas, no quorum is left to miss a put while one node is down.
+            let is_put = consistency != Consistency::One && route.participants().copies() >= 3;
+            let kind = if is_put { WriteKind::Put } else { WriteKind::Other };
+            let (machine, progress) = start_machine(&target, kind, &mut sends);
+            let mut writer = WriteOperation::new(machine, kind, on_result);
+            writer.content = Some(value.map_or(Content::Tombstone, Content::Value));
+            (writer, progress)
         }
         WriteInput::Chosen(record) => {
-            let mut machine = QuorumWrite::of_chosen(participants, zones, consistency);
-            let progress = send_record(&mut machine, record, &target, &mut sends);
-            (machine, progress, None)
+            let machine = QuorumWrite::of_chosen(route.participants(), route.zones(), consistency);
+            let mut writer = WriteOperation::new(machine, WriteKind::Chosen, on_result);
+            let progress = writer.send_record(record, &target, &mut sends);
+            (writer, progress)
         }
     };
+    writer.advance(progress, &target, &mut sends);
+    flight::start(target, writer, sends, MessageSharing::Allowed, outbox);
+}
 
-    let on_result = Some(on_result);
-    let writer = WriteOperation {
-        machine,
-        content,
-        on_result,
-        is_chosen,
-        replaced: false,
-        sent_before: false,
-        ring_change_refusal: None,
-    };
-    writer.launch(progress, target, sends, outbox);
+/// Starts the machine of a client's write.
+fn start_machine(target: &OperationContext, kind: WriteKind, sends: &mut Sends) -> (QuorumWrite, WriteProgress) {
+    let route = &target.route;
+    let (participants, zones, consistency) = (route.participants(), route.zones(), target.options.consistency);
+    if consistency == Consistency::One && !route.includes_self() {
+        // This node's clock has not seen the key's earlier stamps, so one replica is asked for its version first.
+        return (QuorumWrite::start_after_one_version(participants, zones, sends), WriteProgress::Pending);
+    }
+    if let Some(own) = begin_offer(target) {
+        return (QuorumWrite::start_with_offer(participants, zones, consistency, own, sends), WriteProgress::Pending);
+    }
+    let (machine, progress) = QuorumWrite::start(participants, zones, consistency, sends);
+    (kind.order_replicas(machine, route), progress)
+}
+
+/// Returns this node's replica if the write is to be offered, and then marks its key.
+fn begin_offer(
+    OperationContext { coordinator, route, key, options, started_at, .. }: &OperationContext,
+) -> Option<ReplicaIndex> {
+    let own = route.own_replica()?;
+    let takes_offers = |peer| coordinator.peers.takes_puts(peer) && !coordinator.unreliable_peers.contains(peer);
+    let is_possible = QuorumWrite::can_offer(route.participants(), options.consistency)
+        && route.is_healthy
+        && route.peers().all(takes_offers)
+        && Safeguard::OwnCopyLast.is_on();
+    let is_quiet = || coordinator.busy_keys.begin_offer(key, *started_at) || !Safeguard::NoOffersOnBusyKeys.is_on();
+    (is_possible && is_quiet()).then_some(own)
 }
 
 /// Reads the key's newest record and writes it again, so that an applied write is on as many replicas and zones as
@@ -152,65 +177,129 @@ pub(super) async fn rewrite_newest(
     coordinate_write(coordinator, route.clone(), key.clone(), WriteInput::Chosen(record), options).await.map(Some)
 }
 
-fn send_record(
-    machine: &mut QuorumWrite,
-    record: Record,
-    target: &OperationContext,
-    sends: &mut Sends,
-) -> WriteProgress {
-    machine.write(record, |replica| target.coordinator.can_send_to(&target.route, replica), sends)
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WriteKind {
+    /// A client's write to a quorum of at least three replicas.
+    Put,
+    /// A vote chose the record. It is valid only in this epoch, because a later one may choose differently.
+    Chosen,
+    Other,
+}
+
+impl WriteKind {
+    fn order_replicas(self, machine: QuorumWrite, route: &KeyRoute) -> QuorumWrite {
+        if self == Self::Put && Safeguard::OwnCopyLast.is_on() {
+            machine.with_peers_first(route.own_replica())
+        } else {
+            machine
+        }
+    }
 }
 
 struct WriteOperation<A> {
     machine: QuorumWrite,
+    kind: WriteKind,
     /// The content to write; `None` once the record is stamped.
     content: Option<Content>,
     /// The callback for the write's result; `None` once the result is delivered.
     on_result: Option<A>,
-    /// A vote chose the record. It is valid only in this epoch, because a later one may choose differently.
-    is_chosen: bool,
-    replaced: bool,
-    /// The record was also sent under an earlier epoch.
-    sent_before: bool,
-    /// The refusal that makes the write wait for the next epoch. If it is still set in `finish`, the write restarts.
-    ring_change_refusal: Option<QuorumFailure>,
+    /// Whether the key is marked as having an offer in flight.
+    has_marked_key: bool,
+    /// The deadline on this node's wall clock, as of the time when the record was sent.
+    until_micros: u64,
+    /// The version that the record replaces, if it was also sent under an earlier epoch.
+    replaced_before: Option<Version>,
+    /// The refusal that makes the write wait. If it is still set in `finish`, the write restarts.
+    passing_refusal: Option<QuorumFailure>,
 }
 
 impl<A: WriteCallback> WriteOperation<A> {
-    fn launch(mut self, progress: WriteProgress, target: OperationContext, mut sends: Sends, outbox: &mut Outbox) {
-        self.advance(progress, &target, &mut sends);
-        flight::start(target, self, sends, MessageSharing::Allowed, outbox);
+    fn new(machine: QuorumWrite, kind: WriteKind, on_result: A) -> Self {
+        Self {
+            has_marked_key: machine.will_offer(),
+            machine,
+            kind,
+            content: None,
+            on_result: Some(on_result),
+            until_micros: 0,
+            replaced_before: None,
+            passing_refusal: None,
+        }
+    }
+
+    fn send_record(&mut self, record: Record, target: &OperationContext, sends: &mut Sends) -> WriteProgress {
+        if self.kind == WriteKind::Put {
+            self.until_micros = clocks::wall_micros_at(target.options.deadline);
+        }
+        self.machine.write(record, |replica| target.coordinator.can_send_to(&target.route, replica), sends)
+    }
+
+    /// Stamps the content above `highest`, and sends it.
+    fn stamp_and_send(&mut self, highest: Version, target: &OperationContext, sends: &mut Sends) -> WriteProgress {
+        let OperationContext { coordinator, route, key, .. } = target;
+        let content = match (self.content.take(), self.machine.record()) {
+            (Some(content), _) => content,
+            (None, Some(refused_offer)) => {
+                coordinator.busy_keys.mark_busy(key, clock::monotonic_now());
+                coordinator.settled_puts.insert(route.peers(), refused_offer.stamp);
+                refused_offer.content.clone()
+            }
+            (None, None) => unreachable!("a write keeps its content until it has a record"),
+        };
+
+        let test_ignores_version = self.machine.will_offer() && !Safeguard::OffersAboveOwnVersion.is_on();
+        let highest = if test_ignores_version { Version::NONE } else { highest };
+        let stamp = coordinator.replica.issue_stamp(highest.stamp.max(route.epoch.floor().new_stamp_lower_bound()));
+        self.send_record(Record { stamp, content }, target, sends)
     }
 
     /// Acts on the machine's progress: stamps and sends the record once the key's highest version is known, and
     /// responds to the client once the write has succeeded or failed.
     fn advance(&mut self, mut progress: WriteProgress, target: &OperationContext, sends: &mut Sends) -> FlightAction {
         if let WriteProgress::NeedStamp { highest } = progress {
-            self.replaced = clocks::is_live(&target.coordinator.members, highest);
-            if let Some(content) = self.content.take() {
-                let gc_horizon = target.route.epoch.floor().new_stamp_lower_bound();
-                let stamp = target.coordinator.replica.issue_stamp(highest.stamp.max(gc_horizon));
-                progress = send_record(&mut self.machine, Record { stamp, content }, target, sends);
-            }
+            progress = self.stamp_and_send(highest, target, sends);
         }
 
         // After a ring change, a record that has its stamp is sent again. A record that Paxos chose is not, because the
         // next epoch may choose another.
-        let may_resend = self.machine.record().is_some() && !self.is_chosen;
+        let may_resend = self.machine.record().is_some() && self.kind != WriteKind::Chosen;
         match progress {
             WriteProgress::Pending | WriteProgress::NeedStamp { .. } => {}
-            WriteProgress::Done => self.reply(Ok(build_receipt(&target.route, &self.machine, self.replaced))),
-            WriteProgress::Failed(failure) if is_ring_change_refusal(failure) && may_resend => {
-                self.ring_change_refusal = Some(failure);
+            WriteProgress::Done => return self.succeed(target),
+            WriteProgress::Failed(failure) if is_passing_refusal(failure) && may_resend => {
+                self.passing_refusal = Some(failure);
                 return FlightAction::WakeAt(clock::monotonic_now() + REFUSAL_RETRY_DELAY);
             }
-            WriteProgress::Failed(failure) => self.fail(failure, &target.route),
+            WriteProgress::Failed(failure) => self.fail(failure, target),
         }
         self.wait_or_finish()
     }
 
+    /// Delivers the receipt. If a peer of a put has yet to reply, a timer checks whether it is late.
+    fn succeed(&mut self, target: &OperationContext) -> FlightAction {
+        let OperationContext { coordinator, route, .. } = target;
+        let replaced = self.replaced_before.unwrap_or(self.machine.replaced_version());
+        let receipt = build_receipt(route, &self.machine, clocks::is_live(&coordinator.members, replaced));
+        let stamp = receipt.stamp;
+        self.reply(Ok(receipt), target);
+        if self.kind != WriteKind::Put {
+            return self.wait_or_finish();
+        }
+
+        coordinator.settled_puts.insert(route.peers(), stamp);
+        if self.machine.outstanding().any(|replica| !route.is_self(replica)) {
+            return FlightAction::WakeAt(clock::monotonic_now() + LATE_MARGIN);
+        }
+        self.wait_or_finish()
+    }
+
+    /// Sends no offers for a while to the peers whose replies are outstanding.
+    fn distrust_outstanding(&self, target: &OperationContext) {
+        self.machine.outstanding().for_each(|replica| distrust(target, replica));
+    }
+
     fn wait_or_finish(&self) -> FlightAction {
-        if self.machine.is_settled() && self.ring_change_refusal.is_none() {
+        if self.machine.is_settled() && self.passing_refusal.is_none() {
             FlightAction::Finish
         } else {
             FlightAction::Wait
@@ -218,38 +307,44 @@ impl<A: WriteCallback> WriteOperation<A> {
     }
 
     /// Delivers the write's result at most once. The client may have disconnected.
-    fn reply(&mut self, result: Result<WriteReceipt, FailedOperation>) {
+    fn reply(&mut self, result: Result<WriteReceipt, FailedOperation>, target: &OperationContext) {
+        if std::mem::take(&mut self.has_marked_key) {
+            target.coordinator.busy_keys.end_offer(&target.key);
+        }
         if let Some(on_result) = self.on_result.take() {
             on_result(result);
         }
     }
 
-    fn fail(&mut self, failure: QuorumFailure, route: &KeyRoute) {
-        self.ring_change_refusal = None;
-        let may_be_applied = failure.may_be_applied || self.sent_before;
-        self.reply(Err(to_operation_error(route, QuorumFailure { may_be_applied, ..failure })));
+    fn fail(&mut self, failure: QuorumFailure, target: &OperationContext) {
+        self.passing_refusal = None;
+        let may_be_applied = failure.may_be_applied || self.replaced_before.is_some();
+        self.reply(Err(to_operation_error(&target.route, QuorumFailure { may_be_applied, ..failure })), target);
     }
 
     /// Sends the same record under the current epoch. Only acknowledgements of that epoch count.
     fn restart(mut self, record: Record, previous: &OperationContext, outbox: &mut Outbox) {
-        debug_assert!(!self.is_chosen, "a chosen record is valid only in the epoch of its vote");
+        debug_assert!(self.kind != WriteKind::Chosen, "a chosen record is valid only in the epoch of its vote");
 
         let route = previous.coordinator.route(&previous.key).ok();
         // Below the GC horizon, a newer tombstone may already be collected, and resending would resurrect the key.
         let Some(route) = route.filter(|route| !route.epoch.floor().has_passed(record.stamp)) else {
-            return self.reply(Err(failure::timed_out(&previous.route, Applied::Maybe)));
+            return self.reply(Err(failure::timed_out(&previous.route, Applied::Maybe)), previous);
         };
 
         let mut target = OperationContext::new(&previous.coordinator, route, previous.key.clone(), previous.options);
         target.started_at = previous.started_at;
-        let mut sends = Sends::new();
+        self.replaced_before.get_or_insert(self.machine.replaced_version());
+        self.passing_refusal = None;
+
         // The record keeps its stamp, so the write skips the round that reads versions, just as for a chosen record.
-        self.machine =
-            QuorumWrite::of_chosen(target.route.participants(), target.route.zones(), target.options.consistency);
-        self.sent_before = true;
-        self.ring_change_refusal = None;
-        let progress = send_record(&mut self.machine, record, &target, &mut sends);
-        self.launch(progress, target, sends, outbox);
+        let route = &target.route;
+        let machine = QuorumWrite::of_chosen(route.participants(), route.zones(), target.options.consistency);
+        self.machine = self.kind.order_replicas(machine, route);
+        let mut sends = Sends::new();
+        let progress = self.send_record(record, &target, &mut sends);
+        self.advance(progress, &target, &mut sends);
+        flight::start(target, self, sends, MessageSharing::Allowed, outbox);
     }
 }
 
@@ -257,21 +352,41 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
     const ORIGIN: WriteOrigin = WriteOrigin::Client;
 
     fn on_event(&mut self, event: QuorumEvent, target: &OperationContext, sends: &mut Sends) -> FlightAction {
-        // A write that times out while it waits for the next epoch reports the refusal that made it wait. The client
-        // gets only one response, so the timeout that the machine reports below does not reach it.
-        if matches!(event, QuorumEvent::Deadline)
-            && let Some(failure) = self.ring_change_refusal
-        {
-            self.fail(failure, &target.route);
+        match event {
+            QuorumEvent::Deadline => {
+                self.distrust_outstanding(target);
+                // A write that times out while it waits reports the refusal that made it wait. The client gets only one
+                // response, so the timeout that the machine reports below does not reach it.
+                if let Some(failure) = self.passing_refusal {
+                    self.fail(failure, target);
+                }
+            }
+            QuorumEvent::Unreached { from, .. } | QuorumEvent::Reply { from, reply: ReplicaReply::Refused(_), .. } => {
+                distrust(target, from);
+            }
+            QuorumEvent::Reply {
+                from, reply: ReplicaReply::Offered { verdict: OfferVerdict::Superseded, .. }, ..
+            } if !Safeguard::BothRefusals.is_on() => {
+                // A deliberate fault for the simulator: the other peer counts as having stored nothing.
+                let other = self.machine.outstanding().find(|other| *other != from && !target.route.is_self(*other));
+                if let Some(from) = other {
+                    let ask = ReplicaRequestKind::Offer;
+                    self.machine.on_event(QuorumEvent::Unreached { from, ask, may_have_acted: false }, sends);
+                }
+            }
+            QuorumEvent::Reply { .. } | QuorumEvent::Hedge => {}
         }
         let progress = self.machine.on_event(event, sends);
         self.advance(progress, target, sends)
     }
 
-    /// Decides what becomes of a write that a replica refused during a ring change. It waits while this node lacks the
-    /// replica's epoch, fails if the replica has been rebuilding for too long, and restarts otherwise.
+    /// Notes the late peers of a successful write. A refused one waits while this node lacks the replica's epoch, fails
+    /// if the replica has been rebuilding for too long, and restarts otherwise.
     fn on_wake(&mut self, now: Instant, target: &OperationContext) -> FlightAction {
-        let Some(failure) = self.ring_change_refusal else { return self.wait_or_finish() };
+        let Some(failure) = self.passing_refusal else {
+            self.distrust_outstanding(target);
+            return self.wait_or_finish();
+        };
         match failure.kind {
             QuorumFailureKind::Refused(ReplicaRefusal::WrongEpoch { current })
                 if target.coordinator.replica.epoch_number() < current =>
@@ -281,7 +396,7 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
             QuorumFailureKind::Refused(ReplicaRefusal::Rebuilding)
                 if now >= target.started_at + REBUILD_RETRY_WINDOW =>
             {
-                self.fail(failure, &target.route);
+                self.fail(failure, target);
                 self.wait_or_finish()
             }
             // The refusal is still set, so `finish` restarts the write.
@@ -289,8 +404,23 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
         }
     }
 
-    fn request(&self, ask: ReplicaRequestKind, target: &OperationContext) -> ReplicaRequest {
-        build_replica_request(ask, &target.route, &target.key, RequestPayload::Record(self.machine.record()))
+    fn request(&self, SendRequest { to, ask }: SendRequest, target: &OperationContext) -> ReplicaRequest {
+        let OperationContext { coordinator, route, key, .. } = target;
+        let is_offer = ask == ReplicaRequestKind::Offer;
+        let is_put_to_peer = || {
+            let is_write = self.kind == WriteKind::Put && ask == ReplicaRequestKind::Write;
+            is_write && coordinator.peers.takes_puts(route.node(to))
+        };
+        match self.machine.record() {
+            Some(record) if is_offer || is_put_to_peer() => ReplicaRequest::Put {
+                partition: route.partition,
+                key: key.clone(),
+                record: record.clone(),
+                until: self.until_micros,
+                is_offer,
+            },
+            record => build_replica_request(ask, route, key, RequestPayload::Record(record)),
+        }
     }
 
     /// Only round 1 can hedge, because round 2 goes to all replicas.
@@ -298,9 +428,9 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
         self.content.is_some()
     }
 
-    /// Restarts a write that was refused during a ring change, or else stores hints for the replicas that missed it.
+    /// Restarts a write that was refused for a passing cause, or else stores hints for the replicas that missed it.
     fn finish(self, target: &OperationContext, outbox: &mut Outbox) {
-        if self.ring_change_refusal.is_some()
+        if self.passing_refusal.is_some()
             && let Some(record) = self.machine.record().cloned()
         {
             return self.restart(record, target, outbox);
@@ -308,16 +438,22 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
 
         // If Paxos chose the record but no replica stored it, the next epoch may choose another one. A hint must not
         // bring the abandoned record back.
-        let may_be_abandoned = self.is_chosen && self.machine.acknowledged().next().is_none();
+        let may_be_abandoned = self.kind == WriteKind::Chosen && self.machine.acknowledged().next().is_none();
         if !may_be_abandoned {
             store_hints(target, &self.machine);
         }
     }
 }
 
-/// Whether replicas refused because the ring is being changed.
-fn is_ring_change_refusal(failure: QuorumFailure) -> bool {
-    matches!(failure.kind, QuorumFailureKind::Refused(ReplicaRefusal::WrongEpoch { .. } | ReplicaRefusal::Rebuilding))
+/// Whether replicas refused because the ring is being changed, or because this node's clock was just set back.
+fn is_passing_refusal(failure: QuorumFailure) -> bool {
+    use ReplicaRefusal::{Expired, Rebuilding, WrongEpoch};
+    matches!(failure.kind, QuorumFailureKind::Refused(WrongEpoch { .. } | Rebuilding | Expired))
+}
+
+/// Sends a replica no offers for a while.
+fn distrust(OperationContext { coordinator, route, .. }: &OperationContext, replica: ReplicaIndex) {
+    coordinator.unreliable_peers.insert(route.node(replica), UNRELIABLE_DURATION);
 }
 
 /// Builds the receipt of a successful write. `replaced` says whether the key had a live value before it.
@@ -351,7 +487,6 @@ mod tests {
     use crate::node::tests::{rings, start_alone};
     use protocol::id::EpochNumber;
     use protocol::quorum::Consistency;
-    use protocol::register::ReplicaReply;
 
     /// A coordinator that adopts the next epoch between the two rounds refuses its own write, while the other replicas
     /// accept it. Without the catch-up, its replica would miss the write permanently.

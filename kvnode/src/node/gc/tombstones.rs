@@ -149,7 +149,8 @@ async fn all_pass_barrier(gc: &Arc<Gc>, ring: &RingEpoch, is_ready: impl Fn(Epoc
 async fn drop_garbage(gc: &Gc, ring: &RingEpoch) -> Option<()> {
     let gc_horizon = ring.floor();
     let sweep = |sweep| Sweeper::new(gc, ring, sweep, AWAITED_PAUSE_FACTOR).run(|_| {});
-    let has_horizon = gc_horizon.in_force > 0;
+    // The horizon of the first epoch is older than all records.
+    let has_horizon = gc_horizon.in_force > 0 && ring.number() > EpochNumber(1);
     let mut dropped_tombstones = 0;
     if has_horizon {
         dropped_tombstones = sweep(Sweep::Tombstones(gc_horizon)).await?.selected;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use protocol::id::NodeId;
 use protocol::membership::clock_vote::ClockVote;
@@ -20,6 +20,17 @@ use crate::runtime::safeguard::Safeguard;
 
 /// How often clocks are checked for changes to log.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Converts a deadline to this node's wall clock, which its peers can compare with their own.
+pub(in crate::node) fn wall_micros_at(deadline: Instant) -> u64 {
+    // The wall clock is read first, so that a pause between the two readings cannot postpone the deadline.
+    let wall_micros = clock::wall_micros();
+    let now = clock::monotonic_now();
+    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+    let remaining = micros(deadline.saturating_duration_since(now));
+    let overdue = micros(now.saturating_duration_since(deadline));
+    wall_micros.saturating_add(remaining).saturating_sub(overdue)
+}
 
 /// Collects the clocks of the ring's voters, with one vote for each zone; `None` without a ring.
 fn collect_vote(members: &Members, own: ClockReading) -> Option<ClockVote> {

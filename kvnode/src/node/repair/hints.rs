@@ -33,7 +33,7 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum key and value bytes per batch: a quarter of a frame.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// How long a refused record is skipped before a retry. Fixing the cause takes an operator or a repair.
+/// How long a refused record is skipped, unless the ring changes. Any other cause takes an operator or a repair.
 const REFUSED_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of skipped records per target. At the limit, delivery stops until they are retried.
 const MAX_SKIPPED_HINTS: usize = 1000;
@@ -53,14 +53,18 @@ struct SkippedHints {
     first_refused_at: Option<Instant>,
     /// The end of the backoff for a target that refused everything.
     backoff_until: Option<Instant>,
+    /// The epoch under which the target refused.
+    epoch: Option<EpochNumber>,
 }
 
 impl SkippedHints {
     /// Whether the target should now be sent hints, or dirty partitions (those whose hints overflowed). What it refused
-    /// does not count, until this call forgets the refusals after [`REFUSED_RETRY_INTERVAL`].
-    fn has_work(&mut self, stored: &HintCount, now: Instant) -> bool {
-        if self.first_refused_at.is_some_and(|at| now.duration_since(at) >= REFUSED_RETRY_INTERVAL) {
-            *self = Self::default();
+    /// does not count, until this call forgets the refusals: in a new epoch, or after [`REFUSED_RETRY_INTERVAL`].
+    fn has_work(&mut self, stored: &HintCount, epoch: EpochNumber, now: Instant) -> bool {
+        // A target refuses the hints of a partition that has moved away, which are obsolete once the ring is stable.
+        let is_retry_due = self.first_refused_at.is_some_and(|at| now.duration_since(at) >= REFUSED_RETRY_INTERVAL);
+        if is_retry_due || self.epoch != Some(epoch) {
+            *self = Self { epoch: Some(epoch), ..Self::default() };
         }
         if self.backoff_until.is_some_and(|until| now < until) {
             return false;
@@ -85,7 +89,8 @@ pub(in crate::node) async fn run(repair: Arc<Repair>) {
             let skipped = skipped.entry(target).or_default();
             let reachable = repair.members.is_usable(target) && repair.peers.is_connected(target);
             // A full target is skipped. The deletes that would free its space still reach it through anti-entropy.
-            if reachable && !repair.replica.is_disk_full(target) && skipped.has_work(&count, clock::monotonic_now()) {
+            let is_ready = reachable && !repair.replica.is_disk_full(target);
+            if is_ready && skipped.has_work(&count, repair.replica.epoch_number(), clock::monotonic_now()) {
                 deliver(&repair, target, skipped).await;
             }
             // The first refusal starts the timer after which the skipped hints and partitions are retried.
@@ -490,23 +495,28 @@ mod tests {
 
     #[test]
     fn refused_hints_are_skipped_until_retry() {
-        let now = clock::monotonic_now();
+        let (now, epoch) = (clock::monotonic_now(), EpochNumber(1));
         let count = |count, dirty: &[u16]| HintCount {
             count,
             dirty: dirty.iter().copied().map(PartitionId).collect(),
             ..HintCount::default()
         };
         let mut skipped = SkippedHints::default();
-        assert!(skipped.has_work(&count(1, &[]), now) && !skipped.has_work(&count(0, &[]), now));
+        assert!(skipped.has_work(&count(1, &[]), epoch, now) && !skipped.has_work(&count(0, &[]), epoch, now));
         skipped.hints.insert((PartitionId(1), Key::parse(vec![1]).expect("a key")));
         skipped.partitions.insert(PartitionId(5));
         skipped.first_refused_at = Some(now);
-        assert!(!skipped.has_work(&count(1, &[5]), now), "only what was refused is left");
-        assert!(skipped.has_work(&count(2, &[5]), now), "a new hint");
-        assert!(skipped.has_work(&count(1, &[5, 6]), now), "another partition");
-        assert!(skipped.has_work(&count(1, &[5]), now + REFUSED_RETRY_INTERVAL), "it may be mended");
+        assert!(!skipped.has_work(&count(1, &[5]), epoch, now), "only what was refused is left");
+        assert!(skipped.has_work(&count(2, &[5]), epoch, now), "a new hint");
+        assert!(skipped.has_work(&count(1, &[5, 6]), epoch, now), "another partition");
+        assert!(skipped.has_work(&count(1, &[5]), epoch, now + REFUSED_RETRY_INTERVAL), "it may be mended");
         skipped.backoff_until = Some(now + TARGET_BACKOFF);
-        assert!(!skipped.has_work(&count(9, &[]), now) && skipped.has_work(&count(9, &[]), now + TARGET_BACKOFF));
+        assert!(
+            !skipped.has_work(&count(9, &[]), epoch, now)
+                && skipped.has_work(&count(9, &[]), epoch, now + TARGET_BACKOFF)
+        );
+        skipped.hints.insert((PartitionId(1), Key::parse(vec![1]).expect("a key")));
+        assert!(skipped.has_work(&count(1, &[]), EpochNumber(2), now), "the ring has changed");
     }
 
     fn check(sizes: &[usize], limit: usize, kept: usize) {

@@ -10,9 +10,8 @@ use protocol::id::{EpochNumber, NodeId};
 use protocol::key::Key;
 use protocol::record::{Record, Version};
 use protocol::register::{ReplicaReply, ReplicaRequest};
-use protocol::ring::epoch::RingEpoch;
 use protocol::stamp::Stamp;
-use protocol::watch::confirmation::{Confirmed, ConfirmedPage};
+use protocol::watch::confirmation::{Confirmed, ConfirmedPage, supplier_for};
 use protocol::watch::feed::{FeedPage, FeedStart};
 use protocol::watch::filter::KeyFilter;
 
@@ -36,7 +35,8 @@ pub(in crate::node) async fn next_confirmed_page(
     let page =
         replica.feed.next_filtered((follower, filter), since, replica.epoch_number(), deadline, is_stopping).await;
     let confirmed = confirm(replica, &page);
-    let ring = replica.ring();
+    // This node's own follower reads the records when it needs them.
+    let ring = replica.ring().filter(|_| follower != replica.id);
     let is_supplier = |key| ring.as_ref().and_then(|ring| supplier_for(ring, follower, key)) == Some(replica.id);
 
     let mut bytes = 0;
@@ -55,17 +55,6 @@ pub(in crate::node) async fn next_confirmed_page(
         records.push((index, record));
     }
     ConfirmedPage { page, confirmed, records }
-}
-
-/// Returns the replica in the follower's zone that sends it the key's record. Returns `None` if that zone has no
-/// replica, or if the follower is one itself.
-fn supplier_for(ring: &RingEpoch, follower: NodeId, key: &Key) -> Option<NodeId> {
-    let partition = ring.partition_of(key);
-    if ring.is_replica(partition, follower) {
-        return None;
-    }
-    let zone = &ring.node(follower)?.zone;
-    ring.replicas(partition).find(|node| node.zone == *zone).map(|node| node.id)
 }
 
 /// Marks the page's entries (`hints`) whose stamp is still the current version of their key on this replica.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use protocol::id::{EpochNumber, PartitionId};
 use protocol::key::Key;
 use protocol::record::Record;
-use protocol::register::{ReplicaRefusal, ReplicaReply, ReplicaRequest};
+use protocol::register::{OfferVerdict, ReplicaRefusal, ReplicaReply, ReplicaRequest};
 use protocol::ring::rebuild::check_fence;
 use protocol::stamp::Stamp;
 
@@ -115,14 +115,18 @@ impl AdmittedRequest {
 
     /// Adds a durable write to the change feed, and applies the second check to the store's reply.
     pub(super) fn confirm(self, replica: &Replica, reply: ReplicaReply) -> ReplicaReply {
-        if let (ReplicaReply::Written, Some((key, stamp))) = (&reply, &self.written) {
+        if let Some((key, stamp)) = self.written.as_ref().filter(|_| reply.is_stored()) {
             replica.feed.record_write(key, *stamp);
         }
 
-        let is_already_refused = matches!(reply, ReplicaReply::Refused(_));
-        match replica.check_fence(self.epoch, self.partition) {
-            Err(refusal) if !is_already_refused => ReplicaReply::Refused(refusal),
-            _ => reply,
+        let Err(refusal) = replica.check_fence(self.epoch, self.partition) else { return reply };
+        match reply {
+            // The coordinator must learn what became of its offer, because it cannot repeat it.
+            ReplicaReply::Offered { verdict: OfferVerdict::Stored, previous } => {
+                ReplicaReply::Offered { verdict: OfferVerdict::StoredInOldEpoch, previous }
+            }
+            ReplicaReply::Offered { .. } | ReplicaReply::Refused(_) => reply,
+            _ => ReplicaReply::Refused(refusal),
         }
     }
 }

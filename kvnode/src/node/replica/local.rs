@@ -51,7 +51,10 @@ pub(in crate::node) fn execute(
                 done(to_replica_reply(result));
             });
         }
-        ReplicaRequest::Write { partition, key, record } => {
+        ReplicaRequest::Put { partition, key, record, is_offer: true, .. } => {
+            storage.change(partition, key, KeyChange::Offer(record), move |result| done(to_replica_reply(result)));
+        }
+        ReplicaRequest::Write { partition, key, record } | ReplicaRequest::Put { partition, key, record, .. } => {
             storage.write(partition, &key, &record, origin, move |result| {
                 done(to_replica_reply(result.map(|()| ReplicaReply::Written)));
             });

@@ -61,7 +61,12 @@ where
         };
 
         let (partition, key, change) = match request {
-            ReplicaRequest::Write { partition, key, record } => (partition, key, KeyChange::Write(record)),
+            ReplicaRequest::Put { partition, key, record, is_offer: true, .. } => {
+                (partition, key, KeyChange::Offer(record))
+            }
+            ReplicaRequest::Write { partition, key, record } | ReplicaRequest::Put { partition, key, record, .. } => {
+                (partition, key, KeyChange::Write(record))
+            }
             ReplicaRequest::Prepare { partition, key, ballot } => (partition, key, KeyChange::Vote(ballot, None)),
             ReplicaRequest::Accept { partition, key, ballot, proposal } => {
                 (partition, key, KeyChange::Vote(ballot, Some(proposal)))

@@ -25,6 +25,7 @@ use crate::node::membership::gossip::MemberRecord;
 use crate::node::operation::MemberState;
 use crate::peer::{PeerReply, PeerRequest, Responder, TrafficClass};
 use crate::runtime::clock;
+use crate::runtime::safeguard::Safeguard;
 
 /// Document that holds the acceptor's durable state.
 const ACCEPTOR_DOCUMENT: &str = "first-ring-acceptor";
@@ -32,6 +33,7 @@ const ACCEPTOR_DOCUMENT: &str = "first-ring-acceptor";
 const DEFAULT_WEIGHT: u32 = 100;
 /// How long one round of messages may take.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Longest random pause before another attempt.
 const MAX_BACKOFF_MS: u64 = 300;
 
@@ -94,9 +96,16 @@ pub(in crate::node) async fn propose(
         return Err(BootstrapError::NotAgreed { reason });
     }
 
-    let proposal = Arc::new(build_first_epoch(state, &params)?);
+    let mut proposal = build_first_epoch(state, &params)?;
+    if Safeguard::FirstHorizon.is_on() {
+        let now_micros = median_wall_micros(state, proposal.nodes()).await;
+        proposal = proposal
+            .created_at(now_micros)
+            .map_err(|error| BootstrapError::Impossible { reason: error.to_string() })?;
+    }
+
     let promised = load_acceptor_state(state).map_err(|reason| BootstrapError::NotAgreed { reason })?.promised;
-    let (mut proposer, mut step) = FirstEpochProposer::start(state.id, proposal, promised);
+    let (mut proposer, mut step) = FirstEpochProposer::start(state.id, Arc::new(proposal), promised);
 
     let mut may_be_decided = false;
     loop {
@@ -115,6 +124,22 @@ pub(in crate::node) async fn propose(
             FirstEpochStep::Failed(failure) => return Err(to_bootstrap_error(failure, may_be_decided)),
         };
     }
+}
+
+/// Returns the time by the median of the nodes' clocks, or the earlier of the two in the middle. Tombstone GC would stall
+/// until a horizon in the future is reached, so a single wrong clock must not choose it.
+async fn median_wall_micros(state: &RingState, nodes: &[RingNode]) -> u64 {
+    let peers = || nodes.iter().filter(|node| node.id != state.id).map(|node| state.peers.last_clock_of(node.id));
+    // A peer's clock is known a round trip after it has connected.
+    let deadline = clock::monotonic_now() + ROUND_TIMEOUT;
+    while peers().any(|reading| reading.is_none()) && clock::monotonic_now() < deadline {
+        clock::sleep(CLOCK_POLL_INTERVAL).await;
+    }
+
+    let own = state.peers.own_clock();
+    let mut offsets: Vec<i64> = peers().flatten().chain([own]).map(|it| it.ahead.saturating_sub(own.ahead)).collect();
+    offsets.sort_unstable();
+    clock::wall_micros().saturating_add_signed(offsets[(offsets.len() - 1) / 2])
 }
 
 /// Handles a bootstrap when a ring exists. It succeeds only if it names the same nodes.

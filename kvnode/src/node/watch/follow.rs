@@ -325,7 +325,7 @@ impl FollowSession {
             }
             is_watched
         };
-        follower.confirmed_page(poll, (&page, confirmed), is_watched, now);
+        follower.confirmed_page(poll, (&page, confirmed), self.hub.id, is_watched, now);
         self.publish(follower);
 
         // The node may attach the records of some entries. Keeping them can save reading those keys from the replicas.

@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::peer::PeerIdentity;
-use crate::peer::handshake::{self, HandshakeError, LocalIdentity, TlsSession};
+use crate::peer::handshake::{self, DialedPeer, HandshakeError, LocalIdentity, TlsSession};
 use crate::peer::socket;
 use crate::peer::trust::EXPORTER_LABEL;
 use crate::peer::wire::ConnectionPurpose;
@@ -50,7 +50,7 @@ pub(super) async fn dial(
     name: ServerName<'static>,
     local: &LocalIdentity,
     purpose: ConnectionPurpose,
-) -> Result<(PeerIdentity, TlsSession, PeerStream), DialError> {
+) -> Result<(DialedPeer, TlsSession, PeerStream), DialError> {
     let tcp = connect(address, listening).await.map_err(|source| DialError::Connect { source })?;
     let tcp = socket::prepare(tcp).map_err(|source| DialError::Connect { source })?;
     let connector = TlsConnector::from(config);
@@ -60,8 +60,8 @@ pub(super) async fn dial(
     let channel_binding = tls.export_keying_material([0; _], EXPORTER_LABEL, None);
     let session =
         TlsSession::new(tls.peer_certificates(), channel_binding).map_err(|source| DialError::Tls { source })?;
-    let identity = handshake::initiate(&mut stream, local, purpose, &session).await?;
-    Ok((identity, session, stream))
+    let peer = handshake::initiate(&mut stream, local, purpose, &session).await?;
+    Ok((peer, session, stream))
 }
 
 /// Connects to the first resolved address that accepts. If none does, it returns the last error.

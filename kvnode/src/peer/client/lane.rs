@@ -313,7 +313,8 @@ impl Lane {
         let name = server_name(&target.name);
         let dial = dial::dial(&target.address, self.shared.listening, config, name, &self.shared.local, self.purpose);
         let deadline = clock::monotonic_now() + self.shared.limits.connect;
-        let (found, session, stream) = clock::until(deadline, dial).await.unwrap_or(Err(DialError::TimedOut))?;
+        let (peer, session, stream) = clock::until(deadline, dial).await.unwrap_or(Err(DialError::TimedOut))?;
+        let found = peer.identity;
         if found.id != target.id {
             // Only the same name with a new id means that the peer has lost its data. With a wildcard certificate, a
             // node of another name may have taken over the address.
@@ -322,6 +323,7 @@ impl Lane {
             }
             return Err(DialError::Replaced { found });
         }
+        self.peer.wire_version.store(peer.wire_version, Ordering::Relaxed);
         Ok(DialedConnection { stream, session, generation })
     }
 

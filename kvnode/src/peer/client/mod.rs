@@ -14,7 +14,7 @@ mod pending;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -28,7 +28,7 @@ use super::clocks::{ClockReference, PeerClockEstimate};
 use super::handshake::LocalIdentity;
 use super::latency::{LatencyRecorder, PeerLatency};
 use super::tls::PeerTls;
-use super::wire::ConnectionPurpose;
+use super::wire::{ConnectionPurpose, PUTS_WIRE_VERSION};
 use super::{CallError, PeerIdentity, PeerReply, PeerRequest, ReplySink, TrafficClass};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
@@ -161,6 +161,8 @@ struct PeerLanes {
 struct PeerShared {
     address: PeerAddress,
     up: AtomicUsize,
+    /// The wire version of the last handshake; 0 before the first.
+    wire_version: AtomicU16,
     /// Whether the peer is pinged often even while it gets no calls.
     is_monitored: AtomicBool,
     next_lane: AtomicUsize,
@@ -185,6 +187,7 @@ impl PeerLanes {
         let state = Arc::new(PeerShared {
             address,
             up: AtomicUsize::new(0),
+            wire_version: AtomicU16::new(0),
             is_monitored: AtomicBool::new(false),
             next_lane: AtomicUsize::new(0),
             latency: Mutex::new(LatencyRecorder::new()),
@@ -342,6 +345,16 @@ impl PeerPool {
         self.peers.load().get(&peer).is_some_and(|peer| peer.state.up.load(Ordering::Relaxed) > 0)
     }
 
+    /// Returns the wire version of the last handshake with a peer; 0 before the first.
+    pub(super) fn wire_version(&self, peer: NodeId) -> u16 {
+        self.peers.load().get(&peer).map_or(0, |peer| peer.state.wire_version.load(Ordering::Relaxed))
+    }
+
+    /// Whether a peer understands `Put` and `SettledPuts`, which release 0.8.0 does not.
+    pub(crate) fn takes_puts(&self, peer: NodeId) -> bool {
+        self.wire_version(peer) >= PUTS_WIRE_VERSION
+    }
+
     /// Returns a peer's recent read latency; `None` until there are enough samples.
     #[must_use]
     pub(crate) fn latency(&self, peer: NodeId) -> Option<PeerLatency> {
@@ -378,6 +391,13 @@ impl PeerPool {
     /// Returns the last reading of a peer's clock, even if the peer is disconnected.
     pub(crate) fn last_clock_of(&self, node: NodeId) -> Option<ClockReading> {
         self.peers.load().get(&node)?.state.wall_clock.lock().reading()
+    }
+
+    /// Pings a peer immediately if it is connected, which measures its clock again.
+    pub(crate) fn ping(&self, peer: NodeId) {
+        if let Some(peer) = self.peers.load().get(&peer) {
+            peer.lanes.iter().for_each(|lane| lane.ping_now());
+        }
     }
 
     /// Pings all connected peers immediately, to report that this process is alive and its batch number.

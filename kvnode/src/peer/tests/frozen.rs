@@ -63,7 +63,7 @@ impl FrozenRelease {
         let binding = stream.get_ref().1.export_keying_material([0; _], EXPORTER_LABEL, None).expect("exported");
         send_message(&mut stream, &with_proof(self.welcome, HandshakeSide::Acceptor, &binding)).await;
         eventually("connected", || pool.is_connected(id)).await;
-        assert_eq!(local.wire_version(id), Some(self.wire_version));
+        assert_eq!(pool.wire_version(id), self.wire_version);
         for (request_hex, request, reply_hex, reply) in self.calls() {
             let serve = async {
                 let mut frame = receive_message(&mut stream).await;

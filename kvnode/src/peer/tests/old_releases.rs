@@ -37,7 +37,7 @@ async fn old_dialer_is_refused_by_name() {
             handshake::accept(&mut stream, &local, &session).await.err().expect("refused").to_string()
         };
         let ((welcome, _stream), logged) = tokio::join!(dial, accept);
-        assert_eq!(welcome, Ok(Welcome::Refused(HelloRefusal::Version { versions: 5..=5 })));
+        assert_eq!(welcome, Ok(Welcome::Refused(HelloRefusal::Version { versions: 5..=6 })));
         assert!(logged.starts_with(&format!("a1 refused by this node (it runs release {release}, ")), "{logged}");
     }
 }

@@ -19,8 +19,9 @@ const HAS_CONTENT_TYPE: u8 = 4;
 /// The flags of a tombstone or a delete.
 const NO_VALUE: u8 = 0;
 
+pub(super) const STAMP_BYTES: usize = 20;
 /// The minimum size of a record: stamp and flags.
-pub(super) const MIN_RECORD_BYTES: usize = 21;
+pub(super) const MIN_RECORD_BYTES: usize = STAMP_BYTES + 1;
 /// The minimum size of a key: its length and one byte.
 pub(super) const MIN_KEY_BYTES: usize = 3;
 

@@ -6,7 +6,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use protocol::id::{EpochNumber, NodeName};
 use protocol::key::Key;
 use protocol::record::Record;
-use protocol::register::{ReplicaRefusal, ReplicaReply};
+use protocol::register::{OfferVerdict, ReplicaRefusal, ReplicaReply};
 use protocol::stamp::Stamp;
 
 use super::changes::{decode_confirmed_page, decode_page, put_confirmed_page, put_page};
@@ -43,6 +43,8 @@ const REPORT: u8 = 21;
 const UPDATE: u8 = 22;
 const MANY: u8 = 32;
 const CONFIRMED_CHANGES: u8 = 23;
+const OFFERED: u8 = 24;
+const NOTED: u8 = 25;
 const RELAY: u8 = 29;
 /// The tag of an omitted reply inside [`MANY`].
 const LEFT_OUT: u8 = 0;
@@ -101,6 +103,7 @@ pub(crate) fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), 
         }
         PeerReply::Pace(pause_factor) => out.put_slice(&[PACE, *pause_factor]),
         PeerReply::WrittenMany => out.put_u8(WRITTEN_MANY),
+        PeerReply::Noted => out.put_u8(NOTED),
         PeerReply::GossipExchange(body) => put_opaque(out, GOSSIP_EXCHANGE, body),
         PeerReply::Report(body) => put_opaque(out, REPORT, body),
         PeerReply::Update(body) => put_opaque(out, UPDATE, body),
@@ -123,6 +126,7 @@ pub(crate) fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         FORWARD_WROTE => decode_write_reply(reader).map(PeerReply::Forward),
         FORWARD_FAILED => decode_failure(reader).map(|failure| PeerReply::Forward(ForwardReply::Failed(failure))),
         WRITTEN_MANY => Ok(PeerReply::WrittenMany),
+        NOTED => Ok(PeerReply::Noted),
         SCANNED => decode_scan_reply(reader),
         CHANGES => decode_page(reader).map(PeerReply::Changes),
         CONFIRMED_CHANGES => decode_confirmed_page(reader).map(PeerReply::ConfirmedChanges),
@@ -144,6 +148,7 @@ fn decode_replica_reply(reader: &mut Reader, tag: u8) -> Result<ReplicaReply, Ma
         RECORD => decode_optional_record(reader).map(ReplicaReply::Record),
         VERSION => decode_version(reader).map(ReplicaReply::Version),
         WRITTEN => Ok(ReplicaReply::Written),
+        OFFERED => Ok(ReplicaReply::Offered { verdict: decode_verdict(reader)?, previous: decode_version(reader)? }),
         REGISTER_REFUSED => decode_refusal(reader).map(ReplicaReply::Refused),
         PROMISED => Ok(ReplicaReply::Promised {
             newest: decode_version(reader)?,
@@ -197,6 +202,10 @@ fn put_replica_reply(out: &mut BytesMut, reply: &ReplicaReply) -> Result<(), Too
             put_version(out, *version);
         }
         ReplicaReply::Written => out.put_u8(WRITTEN),
+        ReplicaReply::Offered { verdict, previous } => {
+            out.put_slice(&[OFFERED, verdict_number(*verdict)]);
+            put_version(out, *previous);
+        }
         ReplicaReply::Promised { newest, accepted } => {
             out.put_u8(PROMISED);
             put_version(out, *newest);
@@ -213,6 +222,24 @@ fn put_replica_reply(out: &mut BytesMut, reply: &ReplicaReply) -> Result<(), Too
         }
     }
     Ok(())
+}
+
+fn verdict_number(verdict: OfferVerdict) -> u8 {
+    match verdict {
+        OfferVerdict::Stored => 1,
+        OfferVerdict::StoredInOldEpoch => 2,
+        OfferVerdict::Superseded => 3,
+    }
+}
+
+fn decode_verdict(reader: &mut Reader) -> Result<OfferVerdict, Malformed> {
+    let what = "verdict";
+    match reader.u8(what)? {
+        1 => Ok(OfferVerdict::Stored),
+        2 => Ok(OfferVerdict::StoredInOldEpoch),
+        3 => Ok(OfferVerdict::Superseded),
+        _ => Err(Malformed { what }),
+    }
 }
 
 /// Appends a refusal's wire code, which must match [`decode_refusal`].

@@ -8,16 +8,19 @@ use protocol::key::Key;
 use protocol::quorum::Consistency;
 use protocol::record::Record;
 use protocol::register::ReplicaRequest;
+use protocol::stamp::Stamp;
 
 use super::changes::{decode_feed_start, decode_filter, put_feed_start, put_filter};
 use super::digests::{decode_roots, put_roots};
 use super::proposal::{decode_ballot, decode_proposal, put_ballot, put_proposal};
 use super::record::{
-    MIN_KEY_BYTES, MIN_RECORD_BYTES, decode_key, decode_optional_value, decode_record, put_key, put_optional_value,
-    put_record,
+    MIN_KEY_BYTES, MIN_RECORD_BYTES, STAMP_BYTES, decode_key, decode_optional_value, decode_record, decode_stamp,
+    put_key, put_optional_value, put_record, put_stamp,
 };
 use super::{Malformed, Reader, TooLarge, decode_all, put_bounded_count, put_u16_length};
-use crate::peer::{ForwardedOperation, MAX_SHARED_REQUESTS, MAX_WRITE_MANY, PeerRequest, ScanRequest};
+use crate::peer::{
+    ForwardedOperation, MAX_SETTLED_PUTS, MAX_SHARED_REQUESTS, MAX_WRITE_MANY, PeerRequest, ScanRequest,
+};
 
 const READ: u8 = 1;
 const READ_VERSION: u8 = 2;
@@ -42,6 +45,9 @@ const UPDATE: u8 = 21;
 const MANY: u8 = 31;
 const DECIDE: u8 = 22;
 const CONFIRMED_CHANGES: u8 = 23;
+const PUT: u8 = 24;
+const OFFER: u8 = 25;
+const SETTLED_PUTS: u8 = 26;
 const RELAY: u8 = 29;
 const REPORT_CHANGED: u8 = 30;
 
@@ -58,6 +64,7 @@ pub(crate) fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Resul
             put_forward(out, *epoch, operation)
         }
         PeerRequest::WriteMany { epoch, records } => put_write_many(out, *epoch, records),
+        PeerRequest::SettledPuts(stamps) => put_settled_puts(out, stamps),
         PeerRequest::Scan(scan) => put_scan(out, SCAN, scan),
         PeerRequest::ScanVotes(scan) => put_scan(out, SCAN_VOTES, scan),
         PeerRequest::ConfirmedChanges { since, wait_millis, filter } => {
@@ -111,7 +118,7 @@ pub(crate) fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Resul
 /// Decodes a request, and rejects trailing bytes.
 pub(crate) fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
     decode_all(body, |reader| match reader.u8("request tag")? {
-        tag @ (READ | READ_VERSION | LATEST_VERSION | WRITE | PREPARE | ACCEPT | DECIDE) => {
+        tag @ (READ | READ_VERSION | LATEST_VERSION | WRITE | PUT | OFFER | PREPARE | ACCEPT | DECIDE) => {
             decode_replica_request(reader, tag).map(|(epoch, request)| PeerRequest::Register { epoch, request })
         }
         MANY => decode_request_batch(reader),
@@ -121,6 +128,7 @@ pub(crate) fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
             Ok(PeerRequest::ForwardUntil { until, epoch, operation })
         }
         WRITE_MANY => decode_write_many(reader),
+        SETTLED_PUTS => decode_settled_puts(reader),
         SCAN => decode_scan(reader).map(PeerRequest::Scan),
         SCAN_VOTES => decode_scan(reader).map(PeerRequest::ScanVotes),
         CHANGES => Ok(PeerRequest::Changes { since: decode_feed_start(reader)?, wait_millis: reader.u32("wait")? }),
@@ -153,6 +161,7 @@ fn put_replica_request(out: &mut BytesMut, epoch: EpochNumber, request: &Replica
         ReplicaRequest::ReadVersion { key, .. } => (READ_VERSION, key),
         ReplicaRequest::LatestVersion { key, .. } => (LATEST_VERSION, key),
         ReplicaRequest::Write { key, .. } => (WRITE, key),
+        ReplicaRequest::Put { key, is_offer, .. } => (if *is_offer { OFFER } else { PUT }, key),
         ReplicaRequest::Prepare { key, .. } => (PREPARE, key),
         ReplicaRequest::Accept { key, .. } => (ACCEPT, key),
         ReplicaRequest::Decide { key, .. } => (DECIDE, key),
@@ -165,6 +174,10 @@ fn put_replica_request(out: &mut BytesMut, epoch: EpochNumber, request: &Replica
 
     match request {
         ReplicaRequest::Write { record, .. } => put_record(out, record)?,
+        ReplicaRequest::Put { record, until, .. } => {
+            out.put_u64(*until);
+            put_record(out, record)?;
+        }
         ReplicaRequest::Prepare { ballot, .. } => put_ballot(out, *ballot),
         ReplicaRequest::Accept { ballot, proposal, .. } | ReplicaRequest::Decide { ballot, proposal, .. } => {
             put_ballot(out, *ballot);
@@ -198,6 +211,10 @@ fn decode_replica_request(reader: &mut Reader, tag: u8) -> Result<(EpochNumber, 
             proposal: decode_proposal(reader)?,
         },
         WRITE => ReplicaRequest::Write { partition, key, record: decode_record(reader)? },
+        PUT | OFFER => {
+            let until = reader.u64("time")?;
+            ReplicaRequest::Put { partition, key, record: decode_record(reader)?, until, is_offer: tag == OFFER }
+        }
         _ => return Err(Malformed { what: "request tag" }),
     };
     Ok((epoch, request))
@@ -288,6 +305,22 @@ fn decode_write_many(reader: &mut Reader) -> Result<PeerRequest, Malformed> {
         Ok((decode_partition(reader)?, decode_key(reader)?, decode_record(reader)?))
     })?;
     Ok(PeerRequest::WriteMany { epoch, records })
+}
+
+fn put_settled_puts(out: &mut BytesMut, stamps: &[Stamp]) -> Result<(), TooLarge> {
+    out.put_u8(SETTLED_PUTS);
+    put_bounded_count(out, stamps.len(), MAX_SETTLED_PUTS, "list of stamps")?;
+    stamps.iter().for_each(|stamp| put_stamp(out, *stamp));
+    Ok(())
+}
+
+fn decode_settled_puts(reader: &mut Reader) -> Result<PeerRequest, Malformed> {
+    let what = "list of stamps";
+    let count = usize::from(reader.u16(what)?);
+    if count > MAX_SETTLED_PUTS {
+        return Err(Malformed { what });
+    }
+    reader.items(count, STAMP_BYTES, what, decode_stamp).map(PeerRequest::SettledPuts)
 }
 
 fn put_scan(out: &mut BytesMut, tag: u8, scan: &ScanRequest) -> Result<(), TooLarge> {

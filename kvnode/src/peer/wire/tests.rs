@@ -11,7 +11,7 @@ use protocol::key::Key;
 use protocol::membership::duplicate_id::{OtherProcess, ProcessIdentity, ProcessLiveness};
 use protocol::quorum::Consistency;
 use protocol::record::{Content, Record, Value, Version};
-use protocol::register::{ReplicaRefusal, ReplicaReply, ReplicaRequest};
+use protocol::register::{OfferVerdict, ReplicaRefusal, ReplicaReply, ReplicaRequest};
 use protocol::stamp::Stamp;
 
 use super::*;
@@ -126,6 +126,43 @@ fn golden_requests() {
     097374617465
     0a
     0b73746570
+    ");
+}
+
+#[test]
+fn golden_puts_of_version_6() {
+    let put = |is_offer| ReplicaRequest::Put {
+        partition: PARTITION,
+        key: key("k"),
+        record: TOMBSTONE,
+        until: 0xd4,
+        is_offer,
+    };
+    let requests = [
+        register_request(put(false)),
+        PeerRequest::Many(vec![(EPOCH, put(true))]),
+        PeerRequest::SettledPuts(vec![STAMP]),
+    ];
+    let offered = |verdict| PeerReply::Register(ReplicaReply::Offered { verdict, previous: TOMBSTONE.version() });
+    let replies = [OfferVerdict::Stored, OfferVerdict::StoredInOldEpoch, OfferVerdict::Superseded].map(offered);
+
+    let mut lines = Vec::new();
+    for request in requests {
+        lines.push(hex::encode(request_bytes(&request)));
+        assert_eq!(decode_request(request_bytes(&request)), Ok(request));
+    }
+    for reply in replies.into_iter().chain([PeerReply::Noted]) {
+        lines.push(hex::encode(reply_bytes(&reply)));
+        assert_eq!(decode_reply(reply_bytes(&reply)), Ok(reply));
+    }
+    insta::assert_snapshot!(lines.join("\n"), @r"
+    180000000000000007010200016b00000000000000d400000000000000a100000000000000b2000000c300
+    1f0001190000000000000007010200016b00000000000000d400000000000000a100000000000000b2000000c300
+    1a000100000000000000a100000000000000b2000000c3
+    180100000000000000a100000000000000b2000000c300
+    180200000000000000a100000000000000b2000000c300
+    180300000000000000a100000000000000b2000000c300
+    19
     ");
 }
 
@@ -314,9 +351,15 @@ fn golden_report_notice_of_version_5() {
 
 #[test]
 fn versions_are_negotiated_down_to_a_common_one() {
-    for (theirs, expected) in
-        [(1..=1, None), (1..=4, None), (1..=5, Some(5)), (5..=5, Some(5)), (3..=6, Some(5)), (6..=7, None)]
-    {
+    for (theirs, expected) in [
+        (1..=1, None),
+        (1..=4, None),
+        (1..=5, Some(5)),
+        (5..=5, Some(5)),
+        (3..=6, Some(6)),
+        (6..=7, Some(6)),
+        (7..=8, None),
+    ] {
         assert_eq!(negotiate_version(&theirs), expected, "{theirs:?}");
     }
 }

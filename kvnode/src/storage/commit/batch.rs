@@ -9,9 +9,9 @@ mod vote;
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
 use protocol::id::{NodeId, PartitionId};
-use protocol::record::{Content, Record, Value};
-use protocol::register::ReplicaReply;
+use protocol::record::{Content, Record, Value, Version};
 use protocol::register::acceptor::Acceptor;
+use protocol::register::{OfferVerdict, ReplicaReply};
 use protocol::stamp::Stamp;
 
 use super::hint::{HintLedger, HintLimits, TargetHints};
@@ -162,6 +162,7 @@ impl<'a> BatchBuilder<'a> {
         for part in parts {
             let result = match part {
                 RequestPart::Write(write) => self.merge(write).map(|outcome| (ReplicaReply::Written, outcome)),
+                RequestPart::Offer(write) => self.offer(write),
                 RequestPart::Vote(vote) => self.vote(vote),
                 RequestPart::Decide(vote) => self.decide(vote),
             };
@@ -202,9 +203,25 @@ impl<'a> BatchBuilder<'a> {
         (self.batch, self.effects)
     }
 
+    /// Merges an offered record, and reports how it compares with the version that the key has as of this batch.
+    fn offer(&mut self, write: &EncodedRecord) -> Result<(ReplicaReply, MutationOutcome), WriteError> {
+        let before = self.stored(&write.row)?;
+        let previous = before.map_or(Version::NONE, |stored| stored.version);
+        let is_superseded = previous.stamp > write.version.stamp && Safeguard::OffersCompared.is_on();
+        let verdict = if is_superseded { OfferVerdict::Superseded } else { OfferVerdict::Stored };
+        Ok((ReplicaReply::Offered { verdict, previous }, self.merge_with(before, write)?))
+    }
+
     /// Stores a record unless its row already has the same or a higher stamp.
     fn merge(&mut self, write: &EncodedRecord) -> Result<MutationOutcome, WriteError> {
-        let before = self.stored(&write.row)?;
+        self.merge_with(self.stored(&write.row)?, write)
+    }
+
+    fn merge_with(
+        &mut self,
+        before: Option<HeadSummary>,
+        write: &EncodedRecord,
+    ) -> Result<MutationOutcome, WriteError> {
         let is_superseded = before.is_some_and(|stored| stored.version.stamp >= write.version.stamp);
         // An expired value is erased by a tombstone with the same stamp. If that happened too early, a write may ask to
         // put the value back.

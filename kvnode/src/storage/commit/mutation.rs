@@ -69,6 +69,7 @@ impl EncodedRecord {
 /// One request of [`Mutation::Requests`].
 pub(in crate::storage) enum RequestPart {
     Write(EncodedRecord),
+    Offer(EncodedRecord),
     Vote(Vote),
     /// A vote for a proposal, and the proposal's record, which is stored only if the vote is granted.
     Decide(Box<DecidingVote>),
@@ -77,7 +78,7 @@ pub(in crate::storage) enum RequestPart {
 impl RequestPart {
     fn write(&self) -> Option<&EncodedRecord> {
         match self {
-            Self::Write(write) => Some(write),
+            Self::Write(write) | Self::Offer(write) => Some(write),
             Self::Decide(vote) => Some(&vote.record),
             Self::Vote(_) => None,
         }
@@ -86,7 +87,7 @@ impl RequestPart {
     /// Returns the bytes that the part counts against the queue limit.
     pub(in crate::storage) fn size(&self) -> usize {
         match self {
-            Self::Write(write) => write.size(),
+            Self::Write(write) | Self::Offer(write) => write.size(),
             Self::Vote(vote) => vote.size(),
             Self::Decide(vote) => vote.record.size(),
         }

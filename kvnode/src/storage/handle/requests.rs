@@ -22,6 +22,8 @@ use crate::storage::format::{keyspace, proposal};
 pub(crate) enum KeyChange {
     /// Merges a record; see [`Storage::write`].
     Write(Record),
+    /// Merges a record, and reports the version that the key had.
+    Offer(Record),
     /// Votes on a conditional write; see [`Storage::vote`].
     Vote(Ballot, Option<Proposal>),
     /// Votes for a proposal, and stores its record if the vote is granted.
@@ -62,8 +64,10 @@ impl Storage {
         done: impl FnOnce(Vec<Result<ReplicaReply, WriteError>>) + Send + 'static,
     ) {
         let buffer_bytes = |(_, key, change): &(_, Key, KeyChange)| {
-            let record_bytes =
-                if let KeyChange::Write(record) = change { EncodedRecord::shared_bytes(record) } else { 0 };
+            let record_bytes = match change {
+                KeyChange::Write(record) | KeyChange::Offer(record) => EncodedRecord::shared_bytes(record),
+                KeyChange::Vote(..) | KeyChange::Decide(..) => 0,
+            };
             keyspace::KEY_OFFSET + key.as_bytes().len() + record_bytes
         };
         let mut buffer = BytesMut::with_capacity(changes.iter().map(buffer_bytes).sum());
@@ -114,6 +118,10 @@ impl Storage {
             KeyChange::Write(record) => {
                 self.admit(Some(&record), is_full, super::NO_OVERHEAD_BYTES)?;
                 Ok(RequestPart::Write(EncodedRecord::new_in(buffer, row, &record)))
+            }
+            KeyChange::Offer(record) => {
+                self.admit(Some(&record), is_full, super::NO_OVERHEAD_BYTES)?;
+                Ok(RequestPart::Offer(EncodedRecord::new_in(buffer, row, &record)))
             }
             KeyChange::Vote(ballot, None) => Ok(RequestPart::Vote(Vote::new(row, VoteRequest::Prepare(ballot)))),
             KeyChange::Decide(ballot, Proposal { record: Some(record), stamp, count, decided }) => {

@@ -33,7 +33,7 @@ fn report(follower: &mut FeedFollower, node: u128, time: u64, confirmed: Confirm
     let page =
         FeedPage { after: 0, first: FeedPosition { process: 1, number: time }, hints, continues: true, skipped: 0 };
     let poll = follower.begin_poll(NodeId::from_bits(node), true).expect("few keys wait");
-    follower.confirmed_page(&poll, (&page, confirmed), |_| true, at(0));
+    follower.confirmed_page(&poll, (&page, confirmed), NodeId::from_bits(1), |_| true, at(0));
 }
 
 /// Runs the next read on node 1, and returns the time of the stamp that needed no quorum read.
@@ -53,6 +53,22 @@ fn consecutive_writes_need_no_read() {
         report(&mut follower, 1, time, CONFIRMED);
         assert_eq!(deliver(&mut follower, 0), Some(time));
         report(&mut follower, 3, time, Confirmed::NONE);
+    }
+}
+
+#[test]
+fn own_report_is_awaited_briefly_after_a_quorum_of_peers() {
+    for has_own_report in [true, false] {
+        let mut follower = follower();
+        report(&mut follower, 1, 4, CONFIRMED);
+        report(&mut follower, 2, 5, CONFIRMED);
+        report(&mut follower, 3, 5, CONFIRMED);
+        assert_eq!(follower.next_at(), Some(at(0) + Duration::from_millis(10)));
+        if has_own_report {
+            report(&mut follower, 1, 5, CONFIRMED);
+            assert_eq!(follower.next_at(), Some(at(0)));
+        }
+        assert_eq!(deliver(&mut follower, 0), has_own_report.then_some(5));
     }
 }
 

@@ -25,7 +25,7 @@ fn on_slow_disks<T: 'static>(nodes: usize, scenario: impl AsyncFnOnce(&Sim) -> T
         sleep_millis(8000).await;
         Ok(scenario(&cluster.sim).await)
     };
-    LargeCluster::run(ClusterSize { nodes, partitions: 4 }, 1, prepared).expect("a healthy cluster")
+    LargeCluster::run(ClusterSize { nodes, partitions: 4 }, 2, prepared).expect("a healthy cluster")
 }
 
 fn put() -> SimRequest {

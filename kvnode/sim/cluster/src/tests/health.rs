@@ -43,8 +43,12 @@ fn stall_takes_a_node_out_only_while_another_disk_works() {
     let always_ready = [SECOND, ExpectReady([true; 3])].repeat(30);
     let one_left = [Disk(B1, Fault::None), Disk(C1, Fault::None), WaitMillis(10_000), ExpectReady([false, true, true])];
     let steps = [&[SECOND][..], &all_disks(Fault::HungSyncs), &always_ready, &one_left].concat();
-    for workload in [IDLE, CLIENTS] {
-        assert_passes(scripted_plan(workload, &steps));
+    // A scan of anti-entropy would wait for the hung sync, which the simulator can do only by finishing it.
+    let without = Some(Safeguard::AntiEntropy);
+    for seed in 0..6 {
+        for workload in [IDLE, CLIENTS] {
+            assert_passes(Plan { seed, without, ..scripted_plan(workload, &steps) });
+        }
     }
 }
 

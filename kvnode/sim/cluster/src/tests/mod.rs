@@ -8,6 +8,7 @@ mod operation_costs;
 mod recovery;
 mod regressions;
 mod safeguards;
+mod safeguards_of_puts;
 mod safeguards_of_retries;
 mod safeguards_of_rounds;
 mod scale;

@@ -109,7 +109,7 @@ fn only_listings_cost_more_on_thirty_nodes_than_on_six() {
     let [six, thirty] = [6, 30].map(|nodes| run(nodes, all_costs));
     for (costs, listed_nodes) in [(&six, 4), (&thirty, 20)] {
         let counts: Vec<_> = costs.iter().map(|cost| (cost.messages, cost.syncs)).collect();
-        let expected = [(6, 3), (2, 0), (6, 4), (10, 3), (4, 0), (8, 4), (2 * (listed_nodes - 1), 0)];
+        let expected = [(4, 3), (2, 0), (6, 4), (10, 3), (4, 0), (8, 4), (2 * (listed_nodes - 1), 0)];
         assert_eq!(counts, expected, "{six:?}\n{thirty:?}");
     }
     // A forwarded write's reply has the names of nodes, which get longer.
@@ -169,5 +169,40 @@ fn page_of_a_long_listing_is_not_fetched_from_every_node_in_full() {
         assert!((60..200).contains(&(net::take_traffic().bytes / 4000)));
         let page: serde_json::Value = page.json().expect("a page");
         assert!((0..100).all(|number: usize| page["items"][number]["key"] == format!("{number:03}")));
+    });
+}
+
+#[test]
+fn put_takes_one_round_unless_another_node_has_just_written_the_key() {
+    run(3, async |cluster: &LargeCluster| {
+        assert_eq!(cost(cluster, 0, &put(1)).await.messages, 4);
+
+        let mut fewest = u64::MAX;
+        for node in [1, 2].repeat(10) {
+            net::take_traffic();
+            send(cluster, node, &put(1)).await;
+            sleep_millis(10).await;
+            fewest = fewest.min(net::take_traffic().packets);
+        }
+        assert_eq!(fewest, 6);
+    });
+}
+
+#[test]
+fn settled_puts_cause_no_later_traffic() {
+    run(3, async |cluster: &LargeCluster| {
+        let packets_in_five_seconds = async || {
+            sleep_millis(200).await;
+            net::take_traffic();
+            sleep_millis(5000).await;
+            net::take_traffic().packets
+        };
+        let idle = packets_in_five_seconds().await;
+        for number in 0..300 {
+            send(cluster, number % 3, &SimRequest::new(format!("PUT /v1/kv/{}", number % 100))).await;
+        }
+        // Each unreported put would cost both of its peers a read.
+        let after_puts = packets_in_five_seconds().await;
+        assert!(after_puts < idle + 100, "{after_puts} packets, and {idle} while idle");
     });
 }

@@ -43,7 +43,7 @@ async fn put_many(sim: &Sim, count: usize) {
 
 #[track_caller]
 fn assert_forgotten(response: &SimResponse) {
-    assert!(response.status == 504 && response.to_string().ends_with("forgotten"), "{}", response.body);
+    assert!(response.status == 504 && response.to_string().ends_with("forgotten"), "{response}");
     assert!(!response.is_not_applied());
 }
 
@@ -83,6 +83,8 @@ fn results_that_only_the_crashed_replicas_had_are_missed_for_one_retry_window() 
             assert_eq!(send(sim, KeyForm::None, first.clone()).await.status, 201);
             put_many(sim, 100).await;
             let window_end = time::now() + Duration::from_secs(60);
+            // Otherwise the first votes could still reach c1 when the network heals.
+            faults::execute(sim, ResetConnections(C1)).await;
             crash(sim, &[A1, B1]).await;
 
             while time::now() + Duration::from_secs(5) < window_end {

@@ -1,7 +1,13 @@
 //! Schedules that once broke a guarantee, for bugs whose fix has no `Safeguard` switch.
 
+use std::rc::Rc;
+
+use kvsim_world::disk;
+use kvsim_world::host::Host;
+
 use super::*;
 use crate::clients::COLD_KEYS;
+use crate::recovery;
 
 #[test]
 fn rebuild_finishes_despite_unreadable_source_block() {
@@ -116,5 +122,24 @@ fn a_hot_key_over_slow_links_keeps_one_proposer() {
         assert_passes(Plan { seed, ..hot_key_over_slow_links(10, 1000) });
         // These links are slower than guarantee 9 assumes. The next ping, within 2 s, corrects the hedge delay.
         assert_passes(Plan { seed, ..hot_key_over_slow_links(25, 3000) });
+    }
+}
+
+#[test]
+fn one_wrong_clock_does_not_choose_the_first_horizon() {
+    for (wrong_node, ahead_days) in [A1, B1, C1].into_iter().flat_map(|node| [(node, 365), (node, -365)]) {
+        let sim = run::Sim::new(scripted_plan(IDLE, &[]), TraceDetail::Nothing);
+        let scenario = async move {
+            sim.nodes.create(&sim.plan);
+            sim.nodes.get(wrong_node).host.set_clock_offset(ahead_days * 86_400_000_000);
+            let observer = Rc::clone(&sim);
+            disk::observe(move |store, changes| observer.stores.borrow_mut().on_durable(&observer, store, changes));
+            assert!(recovery::form_cluster(&sim).await);
+            disk::observe(|_, _| {});
+            sim.nodes.remove_files();
+            Host::OUTSIDE.wall_micros().abs_diff(sim.stores.borrow().first_horizon())
+        };
+        let error_micros = kvsim_world::run(1, scenario).expect("no panic");
+        assert!(error_micros < 10_000_000, "{error_micros} µs with node {wrong_node} {ahead_days} days ahead");
     }
 }

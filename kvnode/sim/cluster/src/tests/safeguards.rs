@@ -97,9 +97,17 @@ fn refuted_background_expiry_beside_a_half_finished_write() {
 }
 
 #[test]
-fn refuted_etags_that_repeat_in_a_new_cluster() {
-    let plan = Plan { has_successor: true, ..scripted_plan(IDLE, &[SwapCold(A1)]) };
-    check_refuted(Safeguard::ClusterInEtags, Rule::UniqueEtags, &plan);
+fn refuted_versions_that_start_again_in_a_new_cluster() {
+    let plan = Plan { has_successor: true, ..scripted_plan(IDLE, &[PutCold(A1), SwapCold(A1)]) };
+    check_refuted(Safeguard::FirstHorizon, Rule::RisingVersions, &plan);
+}
+
+/// The slow network delivers the pings of c1 after it has died and started again.
+#[test]
+fn refuted_a_late_ping_as_a_sign_of_life() {
+    let slow = Degrade { delay_millis: 3000, loss_percent: 0 };
+    let steps = [slow, WaitMillis(2000), PowerCut(C1), Heal, Start(C1), WaitMillis(6000)];
+    check_refuted(Safeguard::LivenessChallenges, Rule::NoCrash, &scripted_plan(IDLE, &steps));
 }
 
 /// Only a1 and b1 have the conditional writes, and both are lost.

@@ -61,7 +61,7 @@ fn refuted_round_zero_for_every_replica() {
 #[test]
 fn refuted_differing_promises_as_a_read() {
     let slow = [PutCold(A1), SECOND, Disk(B1, Fault::Slow), Disk(C1, Fault::Slow)];
-    let outage = [ambush(AmbushTrigger::Record, 0, AmbushFault::KillAll, UNTIL_THE_END), PutCold(A1)];
+    let outage = [ambush(AmbushTrigger::Record, 0, AmbushFault::KillAll, UNTIL_THE_END), PutCold(B1)];
     let refused = [Disk(B1, Fault::None), Start(A1), Start(B1), WaitMillis(3000), SwapCold(B1)];
     let accepted = [Kill(A1), Disk(C1, Fault::None), Start(C1), WaitMillis(3000), SwapCold(B1)];
     let plan = scripted_plan(IDLE, &[&slow[..], &outage, &refused, &accepted].concat());

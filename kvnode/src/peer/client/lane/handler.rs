@@ -58,6 +58,8 @@ pub(super) struct ClientHandler {
     closes_when_unused: bool,
     /// The pong payloads received in this poll.
     pongs: Vec<u64>,
+    /// Whether the peer has asked in this poll for proof that this process is alive.
+    is_challenged: bool,
     silence_timeout: Duration,
     /// The replies received in this poll, which are delivered together.
     replies: Vec<(u64, PeerReply)>,
@@ -75,6 +77,7 @@ impl ClientHandler {
             pings_periodically: lane.pings_periodically(),
             closes_when_unused: is_bulk,
             pongs: Vec::new(),
+            is_challenged: false,
             silence_timeout: if is_bulk { BULK_SILENCE_FACTOR * silence } else { silence },
             replies: Vec::new(),
             waiting_since: None,
@@ -101,7 +104,8 @@ impl ConnectionHandler<LaneState> for ClientHandler {
         match frame {
             Frame::Reply { id, body } => self.replies.push((id, wire::decode_reply(body)?)),
             Frame::Pong { id: peer_wall_micros } => self.pongs.push(peer_wall_micros),
-            Frame::Request { .. } | Frame::Ping { .. } => return Err(Malformed { what: "frame kind" }),
+            Frame::Ping { .. } => self.is_challenged = true,
+            Frame::Request { .. } => return Err(Malformed { what: "frame kind" }),
         }
         Ok(())
     }
@@ -114,6 +118,9 @@ impl ConnectionHandler<LaneState> for ClientHandler {
     fn on_frames_done(&mut self, send_queue: &SendQueue<LaneState>, now: Instant) {
         if !self.pongs.is_empty() {
             self.record_peer_clock(send_queue);
+        }
+        if std::mem::take(&mut self.is_challenged) {
+            send_queue.with(|queue| codec::put_pong(&mut queue.outgoing, clock::wall_micros()));
         }
         if self.replies.is_empty() {
             return;

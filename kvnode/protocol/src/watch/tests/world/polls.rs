@@ -34,7 +34,7 @@ impl WatchWorld {
                 |key: &Key| self.layout == WorldLayout::Small || joined().any(|client| client.watches(key));
             let follower = &mut self.servers[number].follower;
             if follower.end_poll(&poll) || self.weakness == WatchWeakness::OutdatedFilter {
-                follower.confirmed_page(&poll, (&page, confirmed), is_watched, self.now);
+                follower.confirmed_page(&poll, (&page, confirmed), id(number), is_watched, self.now);
             }
         } else {
             self.servers[number].follower.sources.lost(id(index), self.now);
