@@ -20,6 +20,9 @@ acceptZoneOutage: false
 # After the loss of all volumes, the cluster id that the failed upgrade names. It permits an empty cluster in place of
 # that one only, so it can stay set.
 startEmpty: ""
+# Makes a new cluster refuse clients until the restore Job, or `kvctl restore --finish`, has loaded its keys. It never
+# closes a cluster that exists, so it can stay set too.
+awaitRestore: false
 
 # These cannot be changed after the installation.
 ring:

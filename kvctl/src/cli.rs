@@ -1,11 +1,10 @@
 //! The command-line grammar. Each command is implemented in its file under `commands`.
 //!
 //! Options that every command takes are global, and have their own heading in the help. `help` groups the
-//! commands by task, and `guesses` answers a command that does not exist. `put_value` separates values from flags.
+//! commands by task, and `guesses` answers a command that does not exist.
 
 mod guesses;
 mod help;
-mod put_value;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -187,16 +186,28 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     {
         return Ok(Cli { global, command: Command::Lock(lock) });
     }
-    let mut cli = match Cli::try_parse_from(arguments) {
-        Ok(cli) => cli,
-        Err(error) => put_value::parse_with_flag_as_value(arguments).ok_or_else(|| improve_error(error, arguments))?,
-    };
-    if let Command::Kv(kv::Command::Put(put)) = &mut cli.command {
-        // A value is escaped if it follows `--`. clap does not record that, so the raw arguments are searched.
-        let mut escaped = arguments.iter().skip_while(|argument| *argument != "--");
-        put.is_escaped = escaped.any(|argument| Some(argument) == put.value.as_ref());
+    let cli = Cli::try_parse_from(arguments).map_err(|error| improve_error(error, arguments))?;
+    if let Command::Kv(kv::Command::Put(put)) = &cli.command
+        && let Some(value) = &put.value
+    {
+        refuse_option_as_value(value, arguments)?;
     }
     Ok(cli)
+}
+
+/// A value may start with a hyphen, so clap takes a mistyped option for one.
+fn refuse_option_as_value(value: &OsString, arguments: &[OsString]) -> Result<(), clap::Error> {
+    let text = value.to_string_lossy();
+    let is_option = text.strip_prefix("--").is_some_and(|name| name.starts_with(char::is_alphabetic));
+    // clap does not record whether a value followed `--`.
+    let is_escaped = arguments.iter().skip_while(|argument| *argument != "--").any(|argument| argument == value);
+    if !is_option || is_escaped {
+        return Ok(());
+    }
+
+    let option = text.split(['=', ' ', '\n']).next().unwrap_or_default().escape_debug();
+    let usage = "use --file FILE to read a file, - to read standard input, or -- before a value that starts this way";
+    Err(clap::Error::raw(ErrorKind::UnknownArgument, format!("kv put has no option {option}; {usage}\n")))
 }
 
 fn improve_error(error: clap::Error, arguments: &[OsString]) -> clap::Error {
@@ -225,6 +236,24 @@ pub fn grammar() -> &'static clap::Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_option_is_a_value_only_after_two_hyphens() {
+        let parse_value = |words: &[&str]| {
+            let arguments: Vec<_> = [&["kvctl", "kv", "put", "k"], words].concat().iter().map(OsString::from).collect();
+            let Command::Kv(kv::Command::Put(put)) = parse(&arguments)?.command else { panic!("no put") };
+            Ok::<_, clap::Error>(put.value.expect("a value"))
+        };
+        for value in ["-5", "-Xmx2g", "- item", "-----BEGIN CERTIFICATE-----\n", "---", "--5", "-- a comment"] {
+            assert_eq!(parse_value(&[value, "--ttl", "1h"]).expect(value), value);
+        }
+        for option in ["--stdin", "--from-file=new.json", "--dryrun", "--verbose", "-v"] {
+            let error = parse_value(&[option]).expect_err(option);
+            assert_eq!(error.exit_code(), 2, "{error}");
+            assert_eq!(parse_value(&["--", option]).expect(option), option);
+        }
+        assert!(parse_value(&["--stdin"]).is_err_and(|error| error.to_string().contains("-- before a value")));
+    }
 
     #[test]
     fn lock_is_parsed_as_by_the_whole_grammar() {
@@ -460,7 +489,8 @@ mod tests {
 
         Arguments:
           <KEY>    The key
-          [VALUE]  The value; `-` reads it from standard input
+          [VALUE]  The value; `-` reads it from standard input. Put `--` before a value that looks like an
+                   option
 
         Options:
               --key-encoding <KEY_ENCODING>  Encoding of the key argument [default: text] [possible values:

@@ -36,6 +36,8 @@ pub struct Session {
     pub(crate) accepts_risk: bool,
     /// Whether `cluster up` may start an empty store in the place of lost data.
     pub(crate) starts_empty: bool,
+    /// Set during a restore into a closed cluster, to the command that would finish it.
+    pub(crate) restore_command: Option<String>,
     /// The region and profile of the AWS cluster that the command is about to create, which has no context yet.
     #[cfg(feature = "aws")]
     pub(crate) aws_access: Option<(String, Option<String>)>,
@@ -52,6 +54,7 @@ impl Session {
             tunnel_endpoints: Arc::default(),
             accepts_risk: false,
             starts_empty: false,
+            restore_command: None,
             #[cfg(feature = "aws")]
             aws_access: None,
         }
@@ -171,7 +174,8 @@ impl Session {
         let config = self.config_without_token(context)?;
         let config = kvclient::Config { token: Some(read_token(context)?), timeout, ..config };
         let client = Client::new(&config).map_err(|error| CommandError::unusable(&context.ca_file, &error))?;
-        Ok(client.following_files(&context.ca_file, &context.token_file))
+        let client = client.following_files(&context.ca_file, &context.token_file);
+        Ok(if self.restore_command.is_some() { client.restoring() } else { client })
     }
 
     /// Returns the endpoints and the CA of a context's cluster. It does not read the token file.

@@ -116,6 +116,7 @@ acceptZoneOutage: {{ .Values.acceptZoneOutage | default false }}
 soakSeconds: {{ int .Values.rollout.soakSeconds }}
 progressDeadlineSeconds: {{ int .Values.rollout.progressDeadlineSeconds }}
 record: {{ $name }}-ring
+awaitRestore: {{ .Values.awaitRestore | default false }}
 startEmpty: {{ .Values.startEmpty | default "" | quote }}
 {{- if .Values.backup.enabled }}
 backups:

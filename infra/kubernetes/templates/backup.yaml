@@ -45,8 +45,13 @@ spec:
                 {{- range $backup.encryptTo }}
                 - {{ include "kvstore.argument" (print "--encrypt-to=" .) }}
                 {{- end }}
-                {{- else if $identity }}
+                {{- else }}
+                {{- if $identity }}
                 - --identity=/etc/kvstore/identity
+                {{- end }}
+                {{- if $.Values.awaitRestore }}
+                - --finish
+                {{- end }}
                 {{- end }}
               env:
                 {{- include "kvstore.clientEnv" $ | nindent 16 }}

@@ -170,6 +170,13 @@ class ChartTest(unittest.TestCase):
         missing = alerts("backup: {enabled: true, s3: s3://bucket/kv, warnAfter: 30m1d}")["KvstoreBackupMissing"]
         self.assertEqual((missing["for"], missing["expr"].count("shop/kv")), ("88200s", 2))
 
+    def test_only_await_restore_closes_a_new_cluster_and_lets_the_restore_open_it(self) -> None:
+        for is_set in (False, True):
+            values = f"{{awaitRestore: {json.dumps(is_set)}, backup: {{enabled: true, existingClaim: vault}}}}"
+            release = json.loads(pod_templates(values)["kv-rollout"]["spec"]["containers"][0]["args"][0])
+            restore = specs("CronJob", values)["kv-restore"]["jobTemplate"]["spec"]["template"]["spec"]
+            self.assertEqual((release["awaitRestore"], "--finish" in restore["containers"][0]["args"]), (is_set, is_set))
+
     def test_rollout_job_knows_the_backups_and_may_start_empty(self) -> None:
         values = "{startEmpty: '0123', backup: {enabled: true, existingClaim: vault}}"
         release = json.loads(pod_templates(values)["kv-rollout"]["spec"]["containers"][0]["args"][0])

@@ -3,7 +3,7 @@
 //! The proxy stores nothing itself, and has no token: each request brings one. In reading order:
 //!
 //! - Pure: `limits`, `failure`, `session`, `metadata` (the stored form), `rules` (what a write does), `indexes`,
-//!   `request` and `response`.
+//!   `request` and `response`. `saved` is the part of the stored form that restores and imports need.
 //! - `store` is the cluster as one token sees it, and `cluster` implements it with kvclient.
 //! - `engine` has the operations, and the safeguards of locks.
 //! - `blocking` shares watches among blocking queries, `api` handles a request, and `server` its connection.
@@ -19,6 +19,7 @@ mod metadata;
 mod request;
 mod response;
 mod rules;
+pub mod saved;
 mod server;
 mod session;
 mod store;

@@ -81,13 +81,14 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
+    /// Decodes everything but the lock.
+    pub(crate) fn decode_unlocked(content_type: Option<&str>) -> Self {
+        let number = |name| parameter(content_type, name).and_then(|text| text.parse().ok()).unwrap_or(0);
+        Self { flags: number("consul-flags"), lock_index: number("consul-locks"), lock: Lock::Free }
+    }
+
     pub(crate) fn decode(content_type: Option<&str>, sessions: &SessionPrefix) -> Self {
-        let parameter = |name: &str| {
-            let mut parameters = content_type?.split(';').skip(1);
-            let value = parameters.find_map(|text| text.trim().strip_prefix(name)?.strip_prefix('='))?;
-            Some(value.trim_matches('"'))
-        };
-        let number = |name| parameter(name).and_then(|text| text.parse().ok()).unwrap_or(0);
+        let parameter = |name| parameter(content_type, name);
         let claim = |session_key: &str| {
             Some(Claim {
                 session: SessionId::parse(session_key.strip_prefix(&sessions.0)?)?,
@@ -103,27 +104,41 @@ impl Metadata {
             Some(session_key) => claim(session_key).map_or(Lock::Foreign, Lock::Claimed),
             None => Lock::Free,
         };
-        Self { flags: number("consul-flags"), lock_index: number("consul-locks"), lock }
+        Self { lock, ..Self::decode_unlocked(content_type) }
+    }
+
+    /// Encodes everything but the lock.
+    pub(crate) fn encode_unlocked(&self) -> String {
+        let mut text = OCTET_STREAM.to_owned();
+        if self.flags != 0 {
+            append_parameter(&mut text, "flags", self.flags);
+        }
+        if self.lock_index != 0 {
+            append_parameter(&mut text, "locks", self.lock_index);
+        }
+        text
     }
 
     pub(crate) fn encode(&self, sessions: &SessionPrefix) -> String {
         debug_assert!(self.lock != Lock::Foreign, "a key with a foreign lock is never written");
 
-        let mut text = OCTET_STREAM.to_owned();
-        let mut append = |name: &str, value: &dyn std::fmt::Display| {
-            let _infallible = write!(text, "; consul-{name}=\"{value}\"");
-        };
-        if self.flags != 0 {
-            append("flags", &self.flags);
-        }
-        if self.lock_index != 0 {
-            append("locks", &self.lock_index);
-        }
+        let mut text = self.encode_unlocked();
         if let Lock::Claimed(claim) = self.lock {
-            append("session", &format_args!("{}{}", sessions.0, claim.session));
-            append("end", &claim.behavior.name());
-            append("delay", &claim.delay_millis);
+            append_parameter(&mut text, "session", format_args!("{}{}", sessions.0, claim.session));
+            append_parameter(&mut text, "end", claim.behavior.name());
+            append_parameter(&mut text, "delay", claim.delay_millis);
         }
         text
     }
+}
+
+/// Returns the value of a parameter of a Content-Type.
+pub(crate) fn parameter<'a>(content_type: Option<&'a str>, name: &str) -> Option<&'a str> {
+    let mut parameters = content_type?.split(';').skip(1);
+    let value = parameters.find_map(|text| text.trim().strip_prefix(name)?.strip_prefix('='))?;
+    Some(value.trim_matches('"'))
+}
+
+fn append_parameter(text: &mut String, name: &str, value: impl std::fmt::Display) {
+    let _infallible = write!(text, "; consul-{name}=\"{value}\"");
 }

@@ -132,6 +132,18 @@ pub fn find_restore_concerns<'a>(
     concerns
 }
 
+/// Returns the backups before the chosen one that cover the wanted keys, newest first. Those of an earlier cluster with
+/// the same name count too.
+#[must_use]
+pub fn earlier_backups<'a>(
+    entries: &'a [BackupEntry],
+    chosen: &BackupEntry,
+    wanted: &BackupCriteria<'_>,
+) -> Vec<&'a BackupEntry> {
+    let others = rank_alternatives(entries, chosen, wanted, u64::MAX).into_iter().rev();
+    others.filter(|entry| entry.series.cluster == chosen.series.cluster && entry.micros <= chosen.micros).collect()
+}
+
 /// Returns the other backups that hold the wanted data, worst first: the future-dated ones, then the rest by date.
 fn rank_alternatives<'a>(
     entries: &'a [BackupEntry],

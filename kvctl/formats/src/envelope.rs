@@ -180,6 +180,9 @@ pub enum UnpackError {
         /// The external command that unpacks the file to standard output.
         command: &'static str,
     },
+    /// The file is the internal snapshot of another store.
+    #[error("it is a snapshot of {store}; restore it there, and import the output of: {export}")]
+    Snapshot { store: &'static str, export: &'static str },
     /// Reading the source failed, or its compression or encryption layer is corrupt.
     #[error(transparent)]
     Read(#[from] io::Error),
@@ -200,6 +203,7 @@ pub(crate) fn unpack<'a>(
         if let Some((_, kind, command)) = UNSUPPORTED_FORMATS.iter().find(|(magic, ..)| start.starts_with(magic)) {
             return Err(UnpackError::Foreign { kind, command });
         }
+        refuse_snapshot(&start)?;
         source = match start[..] {
             // These are the magic numbers of a zstd frame and of a skippable frame, with which pzstd starts.
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
@@ -213,6 +217,20 @@ pub(crate) fn unpack<'a>(
         };
     }
     Err(invalid_data_error(format!("it has more than {MAX_LAYERS} layers of compression and encryption")).into())
+}
+
+fn refuse_snapshot(start: &[u8]) -> Result<(), UnpackError> {
+    /// The magic number of a bbolt database, which follows the header of its first page.
+    const BBOLT_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
+
+    if start.get(16..20) == Some(&BBOLT_MAGIC) {
+        return Err(UnpackError::Snapshot { store: "etcd", export: "etcdctl get --prefix '' -w json" });
+    }
+    // A tar archive starts with the name of its first file.
+    if start.starts_with(b"meta.json\0") {
+        return Err(UnpackError::Snapshot { store: "Consul", export: "consul kv export" });
+    }
+    Ok(())
 }
 
 fn decrypt<'a>(source: Box<dyn Read + 'a>, identities: &Identities) -> Result<Box<dyn Read + 'a>, UnpackError> {

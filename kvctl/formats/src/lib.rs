@@ -15,5 +15,6 @@ pub mod envelope;
 pub mod fuzzing;
 pub mod import;
 mod input;
+pub mod locks;
 pub mod name;
 pub mod retention;

@@ -144,6 +144,11 @@ pub(crate) trait RollDriver {
     /// Acquires or renews the lease.
     fn lease(&self, lease: &OperatorLease, duration: Duration) -> impl Future<Output = Result<(), LeaseRefused>>;
 
+    /// Finds out whether the lease would be granted, without taking it. Only a dry run asks.
+    fn check_lease(&self) -> impl Future<Output = Result<(), LeaseRefused>> {
+        async { Ok(()) }
+    }
+
     /// Releases the lease. Where that fails, it expires.
     fn release(&self, lease: &OperatorLease) -> impl Future<Output = ()>;
 

@@ -53,7 +53,7 @@ pub(crate) enum RollGoal {
 
 impl RollGoal {
     /// Whether the run may take a node down. Otherwise it needs no safety rule, and no quorum for its lease.
-    const fn is_disruptive(self) -> bool {
+    pub(crate) const fn is_disruptive(self) -> bool {
         matches!(self, Self::Restart | Self::Stop)
     }
 }

@@ -80,6 +80,9 @@ pub(crate) enum UnsafeReason {
     /// The change would fail. Only a dry run reports this.
     #[error("{why}")]
     Rejected { why: String },
+    /// The roll would not get its lease. Only a dry run reports this.
+    #[error("{why}")]
+    NoLease { why: String, is_held: bool },
 }
 
 impl UnsafeReason {
@@ -131,6 +134,8 @@ impl UnsafeReason {
             }
             Self::Quorum { .. } => "restart fewer nodes at once: --max-unavailable 1".to_owned(),
             Self::Copies { .. } => "accept that these keys are unavailable meanwhile: --accept-outage".to_owned(),
+            Self::NoLease { is_held: true, .. } => "wait until that operator has finished".to_owned(),
+            Self::NoLease { .. } => "bring a majority of the nodes back first; see: kvctl cluster status".to_owned(),
             Self::Rejected { .. } => "correct that, and repeat the command".to_owned(),
         }
     }

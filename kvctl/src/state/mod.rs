@@ -12,6 +12,7 @@ pub(crate) mod certificate_plan;
 mod command_error;
 pub(crate) mod hosts;
 pub(crate) mod renewal;
+pub(crate) mod restore_note;
 pub(crate) mod rotation;
 mod saved;
 pub(crate) mod secrets;

@@ -332,11 +332,27 @@ pub(crate) fn write_tokens(dir: &ClusterDir, entries: &[Entry]) -> Result<(), Er
     let mut entries = entries.to_vec();
     // Admin tokens come first, because an earlier release may read only the start of the file.
     entries.sort_by_key(|entry| entry.role != Role::Admin);
-    let text = tokens::text(&entries);
+    let mark = if has_closed_start_mark(dir) { tokens::CLOSED_START_MARK } else { "" };
+    let text = [mark, &tokens::text(&entries)].concat();
     if text.len() as u64 > MAX_SECRET_BYTES {
         return Err(Error::TooLong { bytes: text.len() });
     }
     Ok(write_private(&dir.tokens_file(), text.as_bytes())?)
+}
+
+/// Whether a ring starts closed if the nodes form it by themselves.
+pub(crate) fn has_closed_start_mark(dir: &ClusterDir) -> bool {
+    read_text(&dir.tokens_file()).ok().flatten().is_some_and(|text| tokens::has_closed_start_mark(&text))
+}
+
+/// Adds that mark to the token file. It stays there, because it has no effect on a ring that exists.
+pub(crate) fn add_closed_start_mark(dir: &ClusterDir) -> Result<(), Error> {
+    let path = dir.tokens_file();
+    let text = read_text(&path)?.ok_or_else(|| Error::Lost { path: path.clone() })?;
+    if tokens::has_closed_start_mark(&text) {
+        return Ok(());
+    }
+    Ok(write_private(&path, [tokens::CLOSED_START_MARK, &text].concat().as_bytes())?)
 }
 
 /// The token that contexts use; none if its file is missing.

@@ -3,9 +3,10 @@
 //! `table` draws rows, `progress` shows running tasks with `spinners`, and `json` writes documents. `idle_notice` covers
 //! waits without a progress task, `prompt` asks questions, and `keyboard` reads keys. `stdout` handles a closed pipe.
 //! Messages get their commands completed, and `screen` fits them to a terminal with `wrap`, except for
-//! `command_lines`. Data is printed unchanged.
+//! `command_lines`. `escape` disarms foreign text in messages and on terminals. Data for a pipe is printed unchanged.
 
 mod command_lines;
+mod escape;
 pub(crate) mod idle_notice;
 pub(crate) mod json;
 pub(crate) mod keyboard;
@@ -18,7 +19,9 @@ pub(crate) mod table;
 mod wrap;
 
 use std::io::{self, IsTerminal};
+use std::sync::LazyLock;
 
+use self::escape::{BOLD_GREEN, BOLD_RED, BOLD_YELLOW, RESET};
 pub(crate) use self::screen::Stream;
 use crate::advice::{Grammar, HintCompleter};
 use crate::error::CommandError;
@@ -80,12 +83,14 @@ impl Ui {
     /// # Errors
     /// Standard output cannot be written. A closed pipe is no error.
     pub(crate) fn line(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
-        self.bytes(format!("{}\n", text.as_ref()).as_bytes())
+        static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+        let text = if *IS_TERMINAL { escape::message(text.as_ref()) } else { text.as_ref().into() };
+        self.bytes(format!("{text}\n").as_bytes())
     }
 
     /// Writes text for people to standard output, wrapped on a terminal.
     pub(crate) fn text(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
-        self.line(Stream::Stdout.fit(text.as_ref()))
+        self.line(Stream::Stdout.fit(&escape::message(text.as_ref())))
     }
 
     /// Writes text for people to standard output, completing the kvctl commands in it.
@@ -110,7 +115,7 @@ impl Ui {
     /// See [`Ui::line`].
     pub(crate) fn picture(&self, text: &str) -> Result<(), CommandError> {
         match Stream::Stdout.screen() {
-            Some(screen) => self.bytes(redraw_sequence(text, usize::from(screen.rows)).as_bytes()),
+            Some(screen) => self.bytes(redraw_sequence(&escape::message(text), usize::from(screen.rows)).as_bytes()),
             None => self.line(format!("{text}\n")),
         }
     }
@@ -132,7 +137,7 @@ impl Ui {
     /// # Errors
     /// See [`Ui::line`].
     pub(crate) fn value(&self, bytes: &[u8]) -> Result<(), CommandError> {
-        if io::stdout().is_terminal() { self.bytes(escape_for_terminal(bytes).as_bytes()) } else { self.bytes(bytes) }
+        if io::stdout().is_terminal() { self.bytes(escape::value(bytes).as_bytes()) } else { self.bytes(bytes) }
     }
 
     /// Writes a note to standard error, except with `--quiet`. Write errors are ignored.
@@ -150,11 +155,6 @@ impl Ui {
     /// Colours a text, if colour is enabled.
     #[must_use]
     pub(crate) fn paint(&self, tone: Tone, text: &str) -> String {
-        const BOLD_GREEN: &str = "\x1b[1;32m";
-        const BOLD_YELLOW: &str = "\x1b[1;33m";
-        const BOLD_RED: &str = "\x1b[1;31m";
-        const RESET: &str = "\x1b[0m";
-
         if !self.color {
             return text.to_owned();
         }
@@ -222,29 +222,9 @@ fn redraw_sequence(text: &str, height: usize) -> String {
     drawn + ERASE_REST_OF_SCREEN + WRAP_ON
 }
 
-/// Escapes bytes for a terminal, and ends them with a newline. Raw control characters could move the cursor, change the
-/// title or inject input.
-fn escape_for_terminal(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len() + 1);
-    for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            match letter {
-                '\n' | '\t' => text.push(letter),
-                control if control.is_control() => text.extend(control.escape_default()),
-                plain => text.push(plain),
-            }
-        }
-        text.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
-    }
-    if !text.ends_with('\n') {
-        text.push('\n');
-    }
-    text
-}
-
 fn print_stderr(text: &str) {
     idle_notice::clear();
-    let text = Stream::Stderr.fit(text);
+    let text = Stream::Stderr.fit(&escape::message(text));
     spinners::print_above(|| write_stderr_line(&text));
 }
 
@@ -308,17 +288,5 @@ mod tests {
         ");
         let consenting = Ui::new(crate::cli::grammar, &Settings { yes: true, ..settings });
         assert!(consenting.confirm("This deletes all data of stage", "stage").is_ok());
-    }
-
-    #[test]
-    fn escapes_control_characters_for_terminals() {
-        fn check(bytes: &[u8], expected: &str) {
-            assert_eq!(escape_for_terminal(bytes), expected);
-        }
-        check(b"", "\n");
-        check("gr\u{fc}n\tx\n".as_bytes(), "gr\u{fc}n\tx\n");
-        check(b"a\x1b]0;title\x07b\r", "a\\u{1b}]0;title\\u{7}b\\r\n");
-        check(b"\xff\x00", "\\xff\\u{0}\n");
-        check("\u{9b}2J".as_bytes(), "\\u{9b}2J\n");
     }
 }

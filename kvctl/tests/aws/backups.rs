@@ -89,7 +89,7 @@ fn s3_backup_and_restore_round_trip() {
     assert!(bed.kvctl("backup s3://vault/kv/odd.zst").exits(0).stderr.contains("is taken as a prefix"));
     bed.kvctl("backup s3://vault/kv --schedule monthly --unit-dir units").exits(0);
     let run = bed.kvctl("backup s3://vault/kv/ --schedule hourly --unit-dir units");
-    assert!(run.exits(0).stderr.contains("replaces the schedule \"monthly\""), "{run}");
+    assert!(run.exits(13).stderr.contains("replaces the schedule \"monthly\""), "{run}");
 }
 
 /// Retention learns the key count of a multipart upload without the permission to read.

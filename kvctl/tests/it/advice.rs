@@ -127,6 +127,7 @@ fn is_placeholder(word: &str) -> bool {
     // YAML files count as placeholders, because they do not exist here.
     word.contains('{')
         || word.ends_with(".yaml")
+        || word.ends_with("/NAME")
         || (word.chars().any(char::is_alphabetic) && word.to_uppercase() == word)
 }
 

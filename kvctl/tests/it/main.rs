@@ -11,6 +11,7 @@ mod diagram;
 mod documents;
 mod examples;
 mod failures;
+mod foreign_input;
 mod grammar;
 mod hosts;
 mod printed_commands;

@@ -36,6 +36,8 @@ pub const KV_PRIORITY: HeaderName = HeaderName::from_static("kv-priority");
 pub const KV_LOCATE: HeaderName = HeaderName::from_static("kv-locate");
 /// The API address of a node in the same zone that holds the key, if the responding node does not.
 pub const KV_REPLICA: HeaderName = HeaderName::from_static("kv-replica");
+/// Set to `true` on the requests of a restore, which a closed cluster serves. On a bootstrap, the ring starts closed.
+pub const KV_RESTORE: HeaderName = HeaderName::from_static("kv-restore");
 /// `true` or `false` on a listing or a watch: whether it includes the saved versions of Terraform states.
 #[doc(hidden)]
 pub const KV_HISTORY: HeaderName = HeaderName::from_static("kv-history");

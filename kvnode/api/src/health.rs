@@ -29,7 +29,7 @@ pub use journal::Journal;
 pub use quorums::{Remainder, usable_replicas, without};
 #[doc(hidden)]
 pub use slowness::Slowness;
-pub use work::{HANDOFF_STALL_SECONDS, STALL_SECONDS};
+pub use work::{HANDOFF_STALL_SECONDS, RESTORE_TOPIC, STALL_SECONDS};
 
 use crate::credentials::CredentialReport;
 use crate::types::{Condition, ConditionKind, HealthDocument, NodeHealth, NodeState, Severity, Verdict};
@@ -52,13 +52,15 @@ pub struct NodeDetails {
     pub credentials: BTreeMap<String, CredentialReport>,
     /// The failures of each node's own work.
     pub failures: BTreeMap<String, WorkFailures>,
+    /// Whether the observer's ring awaits the end of its restore.
+    pub is_closed: bool,
 }
 
 /// Collects all conditions and derives the cluster's verdict.
 #[doc(hidden)]
 #[must_use]
 pub fn assess_with_details(facts: &Facts, details: &NodeDetails) -> HealthDocument {
-    let NodeDetails { slowness: measured, credentials, failures } = details;
+    let NodeDetails { slowness: measured, credentials, failures, is_closed } = details;
     let (mut availability, next_failure) =
         quorums::assess_availability(&failures::facts_for_availability(facts, failures));
     // A node keeps only its first condition of each kind, so the more serious sources come first.
@@ -76,6 +78,7 @@ pub fn assess_with_details(facts: &Facts, details: &NodeDetails) -> HealthDocume
 
     conditions.extend(missing_results);
     conditions.extend(work::conditions(facts));
+    conditions.extend(is_closed.then(|| work::restore_condition(facts)));
     conditions.extend(failures::gc_condition(facts, failures));
     conditions.extend(zones::shared_zone_condition(facts));
     let credentials = credentials::RingCredentials::new(facts, credentials);
@@ -86,6 +89,9 @@ pub fn assess_with_details(facts: &Facts, details: &NodeDetails) -> HealthDocume
         .sort_by(|left, right| (left.severity, left.kind, &left.node).cmp(&(right.severity, right.kind, &right.node)));
 
     let verdict = if !facts.has_ring() || !has_write_quorums {
+        Verdict::Unavailable
+    } else if *is_closed {
+        "no client is served".clone_into(&mut availability.summary);
         Verdict::Unavailable
     } else if credentials.lock_out_clients() {
         "no client that verifies certificates can connect".clone_into(&mut availability.summary);

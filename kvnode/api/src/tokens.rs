@@ -43,6 +43,17 @@ const TERMS_MARKER: &str = "#: ";
 /// The first line of a file that [`text`] wrote.
 #[doc(hidden)]
 pub const HEADER: &str = "# role name sha256-of-the-token; made by kvctl token\n";
+/// The line that makes a ring start closed if a node forms it by itself. The token file is the one file that kvctl can
+/// change on any machine before its node first starts.
+#[doc(hidden)]
+pub const CLOSED_START_MARK: &str = "# a new ring waits for its restore\n";
+
+#[doc(hidden)]
+#[must_use]
+pub fn has_closed_start_mark(text: &str) -> bool {
+    text.lines().any(|line| line.trim() == CLOSED_START_MARK.trim())
+}
+
 /// The suffix that a rotation adds to the old token's name.
 #[doc(hidden)]
 pub const PREVIOUS_SUFFIX: &str = ".previous";

@@ -469,6 +469,14 @@ pub struct DrainDocument {
     pub draining: bool,
 }
 
+/// The result of `POST /v1/kv-open`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(ToSchema))]
+pub struct OpenResponse {
+    /// Whether the cluster was open before.
+    pub already: bool,
+}
+
 /// Request for the exclusive operator lease: `POST /v1/admin/lease`. The caller holds the lease if a majority of nodes
 /// grant it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,6 +18,7 @@ const MAX_SMALL_BODY_BYTES: usize = 16 * 1024;
 const MAX_SMALL_BATCH_BYTES: usize = 1024;
 
 /// An HTTP request that is not tied to an endpoint.
+#[derive(Clone)]
 pub(super) struct ApiCall {
     pub(super) method: Method,
     pub(super) path_and_query: String,

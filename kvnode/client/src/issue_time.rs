@@ -90,7 +90,7 @@ pub(super) fn is_stale(problem: &Problem) -> bool {
 }
 
 impl Client {
-    /// Like [`Client::batch`], for operations whose idempotency keys are only ever sent with this `issued`.
+    /// Like [`Client::batch_results`], for operations whose idempotency keys are only ever sent with this `issued`.
     #[doc(hidden)]
     pub async fn batch_issued(
         &self,
@@ -99,7 +99,7 @@ impl Client {
         issued: &IssueTime,
     ) -> Result<BatchResponse, Error> {
         let issue_time = request.operations.iter().any(has_idempotency_key).then(|| issued.clone());
-        let response = Self { issue_time, ..self.clone() }.batch(request, options).await?;
+        let response = Self { issue_time, ..self.clone() }.batch_results(request, options).await?;
 
         // If every write with an idempotency key was refused because its issue time was too old, none was applied.
         // This attempt then does not bind a retry to the same time.

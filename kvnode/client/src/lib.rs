@@ -126,6 +126,8 @@ pub struct Client {
     deleted_prefix: Option<String>,
     /// Whether pages of keys include the saved versions of Terraform states; `None` for the default.
     lists_history: Option<bool>,
+    /// Whether the requests are those of a restore, which a closed cluster serves.
+    is_restoring: bool,
     /// The node to which the endpoint relays views and admin requests.
     relay_target: Option<Arc<str>>,
     sessions: Arc<sessions::SessionPool>,
@@ -154,6 +156,7 @@ impl Client {
             may_use_any_node: true,
             deleted_prefix: None,
             lists_history: None,
+            is_restoring: false,
             relay_target: None,
             sessions: sessions::SessionPool::new(),
             cluster_time: Arc::default(),
@@ -216,6 +219,13 @@ impl Client {
     #[must_use]
     pub fn deleting_prefix(&self, prefix: &[u8]) -> Self {
         Self { deleted_prefix: Some(kvnode_api::key_text::encode(prefix)), ..self.clone() }
+    }
+
+    /// Returns a client that a closed cluster serves if it has an admin token, and whose bootstrap forms a closed one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restoring(&self) -> Self {
+        Self { is_restoring: true, ..self.clone() }
     }
 
     /// Returns a client whose [`Client::list`] includes or omits the saved versions of Terraform states.

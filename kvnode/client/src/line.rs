@@ -91,6 +91,21 @@ impl Line {
         out.push(b'\n');
     }
 
+    /// Like [`Line::write`], and adds the value's size, which shows an import that `value` really is base64.
+    pub fn write_with_size(&self, out: &mut Vec<u8>) {
+        #[derive(Serialize)]
+        struct SizedLine<'a> {
+            #[serde(flatten)]
+            line: &'a Line,
+            size: usize,
+        }
+
+        let size = self.value.trim_end_matches('=').len() * 3 / 4;
+        let line = SizedLine { line: self, size };
+        serde_json::to_writer(&mut *out, &line).expect("invariant: serializing strings into a vector cannot fail");
+        out.push(b'\n');
+    }
+
     /// Parses a line and validates it as far as possible without a cluster. Also returns the names of unknown fields.
     pub fn read(line: &[u8]) -> Result<(Self, Vec<String>), LineError> {
         // The parser sees only this line, so the "line 1" in its messages would be wrong for the file.

@@ -13,10 +13,11 @@ use super::call::ApiCall;
 use super::{Client, Consistency, Error};
 use kvnode_api::key_text;
 use kvnode_api::types::{
-    BackupDocument, BackupRequest, BatchRequest, BatchResponse, BootstrapRequest, BootstrapResponse, ClusterDocument,
-    CompactAsked, DrainDocument, EpochDocument, ExplainDocument, HealthDocument, LeaseDocument, LeaseRequest,
-    ListDocument, LoadDocument, NodeDocument, NodesDocument, PartitionsDocument, RecoveryRequest, RecoveryResponse,
-    RepairAsked, RingChangeRequest, RingChangeResponse, RingDocument, RingHistoryDocument, VersionDocument,
+    BackupDocument, BackupRequest, BatchOperation, BatchRequest, BatchResponse, BatchResult, BootstrapRequest,
+    BootstrapResponse, ClusterDocument, CompactAsked, DrainDocument, EpochDocument, ExplainDocument, HealthDocument,
+    LeaseDocument, LeaseRequest, ListDocument, LoadDocument, NodeDocument, NodesDocument, OpenResponse, Outcome,
+    PartitionsDocument, Problem, RecoveryRequest, RecoveryResponse, RepairAsked, RingChangeRequest, RingChangeResponse,
+    RingDocument, RingHistoryDocument, VersionDocument,
 };
 
 pub use kvnode_api::types::VersionDocument as Version;
@@ -169,25 +170,45 @@ impl Client {
         Box::pin(async move { self.send(&call).await?.json() })
     }
 
-    /// Runs up to 100 operations concurrently. Each result has its own status.
+    /// Runs up to 100 operations, not atomically. Those on one key run in their order.
+    ///
+    /// A missing key, and a write that is rejected for its condition or content, have their status in the results. Any
+    /// other failure is an error, whose outcome is unknown if any write of the batch may have been applied.
     pub fn batch<'a>(
         &'a self,
         request: &'a BatchRequest,
         options: Options,
     ) -> BoxFuture<'a, Result<BatchResponse, Error>> {
-        let is_read = request
-            .operations
-            .iter()
-            .all(|operation| matches!(operation, kvnode_api::types::BatchOperation::Get { .. }));
+        Box::pin(async move {
+            let response = self.send(&self.batch_call(request, options)).await?;
+            let endpoint = response.endpoint.clone();
+            let batch: BatchResponse = response.json()?;
+            match batch_failure(&request.operations, &batch.results) {
+                Some(problem) => Err(Error::Refused { endpoint, problem: Box::new(problem) }),
+                None => Ok(batch),
+            }
+        })
+    }
+
+    /// Like [`Client::batch`], but returns the results even if operations have failed. Check each one's status.
+    pub fn batch_results<'a>(
+        &'a self,
+        request: &'a BatchRequest,
+        options: Options,
+    ) -> BoxFuture<'a, Result<BatchResponse, Error>> {
+        // Boxing makes the JSON parsing compile in this optimised crate, and not in the caller's.
+        Box::pin(async move { self.send(&self.batch_call(request, options)).await?.json() })
+    }
+
+    fn batch_call(&self, request: &BatchRequest, options: Options) -> ApiCall {
+        let is_read = request.operations.iter().all(|operation| matches!(operation, BatchOperation::Get { .. }));
         let path = with_query("/v1/batch".to_owned(), &option_parameters(options));
         let mut call = ApiCall { is_read, ..post_call(path, Some(request)) };
         if let Some(prefix) = &self.deleted_prefix {
             // The header marks the batch as part of a prefix delete, which the node writes to its audit log.
             call.headers.push((kvnode_api::headers::KV_DELETE_PREFIX, prefix.clone()));
         }
-
-        // Boxing makes the JSON parsing compile in this optimised crate, and not in the caller's.
-        Box::pin(async move { self.send(&call).await?.json() })
+        call
     }
 
     /// Reports what each replica holds for a key. Requires the admin role.
@@ -230,6 +251,11 @@ impl Client {
     /// Forms the first ring. Requires the admin role. Safe to retry with the same request.
     pub async fn bootstrap(&self, request: &BootstrapRequest) -> Result<BootstrapResponse, Error> {
         self.post_idempotent("/v1/admin/bootstrap", Some(request)).await
+    }
+
+    /// Opens a cluster that is closed for its restore. Requires the admin role.
+    pub async fn open_cluster(&self) -> Result<OpenResponse, Error> {
+        self.post_idempotent::<(), _>("/v1/kv-open", None).await
     }
 
     /// Returns the request load of the responding node over the last hour.
@@ -332,6 +358,22 @@ impl Client {
         let call = ApiCall { is_read: true, ..post_call(path.to_owned(), body) };
         self.send(&call).await?.json()
     }
+}
+
+/// Returns the problem of the first operation that failed, with the outcome of the whole batch.
+fn batch_failure(operations: &[BatchOperation], results: &[BatchResult]) -> Option<Problem> {
+    let is_read = operations.iter().map(|operation| matches!(operation, BatchOperation::Get { .. }));
+    let mut pairs = is_read.zip(results);
+    // A read that was refused would pass for a missing key.
+    let (_, failed) = pairs
+        .clone()
+        .find(|(is_read, result)| result.status >= 500 || (*is_read && !matches!(result.status, 200 | 404)))?;
+
+    let may_be_applied = |result: &BatchResult| result.problem.as_ref().is_none_or(|it| it.outcome == Outcome::Unknown);
+    let may_have_written = pairs.any(|(is_read, result)| !is_read && may_be_applied(result));
+    let problem = failed.problem.clone()?;
+    let outcome = if may_have_written { Outcome::Unknown } else { Outcome::NotApplied };
+    Some(Problem { outcome, detail: format!("the operation on {}: {}", failed.key, problem.detail), ..problem })
 }
 
 pub(super) fn list_parameters(query: &ListQuery) -> Vec<(&'static str, String)> {

@@ -164,8 +164,7 @@ impl Ticket {
 
     async fn read(&self, keys: &[Vec<u8>]) -> Option<Vec<BatchResult>> {
         let operations = keys.iter().map(|key| BatchOperation::Get { key: key_text::encode(key) }).collect();
-        let results = self.client.batch(&BatchRequest { operations }, Options::default()).await.ok()?.results;
-        results.iter().all(|result| matches!(result.status, 200 | 404)).then_some(results)
+        Some(self.client.batch(&BatchRequest { operations }, Options::default()).await.ok()?.results)
     }
 }
 

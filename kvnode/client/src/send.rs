@@ -2,6 +2,7 @@
 //!
 //! This module deals only with HTTP. `operations` builds the calls, and `response` parses the responses.
 
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
@@ -45,6 +46,12 @@ fn unavailability_of(call: &ApiCall, response: &BufferedResponse) -> Option<Fail
 impl Client {
     /// Sends the call until an endpoint gives a final response, which is any response with a non-retryable status.
     pub(super) async fn send(&self, call: &ApiCall) -> Result<BufferedResponse, Error> {
+        let mut call = Cow::Borrowed(call);
+        if self.is_restoring {
+            call.to_mut().headers.push((kvnode_api::headers::KV_RESTORE, "true".to_owned()));
+        }
+        let call = &*call;
+
         let deadline = clock::monotonic_now() + self.timeout;
         let _slot = self.wait_for_slot(call, deadline).await?;
 

@@ -67,6 +67,7 @@ kinds! {
     STORE_FAILED = "store-failed", SERVICE_UNAVAILABLE, "Storage failed on too many replicas";
     NODE_UNREACHABLE = "node-unreachable", SERVICE_UNAVAILABLE, "The named node cannot be reached";
     NO_RING = "no-ring", SERVICE_UNAVAILABLE, "The node has not joined a ring yet";
+    RESTORING = "restoring", SERVICE_UNAVAILABLE, "The cluster is being restored";
     RING_CHANGED = "ring-changed", SERVICE_UNAVAILABLE, "The ring changed during the request";
     OLD_REPLICA = "old-replica", SERVICE_UNAVAILABLE, "A replica runs a release without this kind of write";
     WRONG_CLOCK = "wrong-clock", SERVICE_UNAVAILABLE, "The node's clock is wrong";

@@ -119,6 +119,8 @@ pub(crate) struct BootstrapParams {
     pub replicas: u8,
     /// The number of partitions, a power of two.
     pub partitions: u32,
+    /// Whether the ring serves no clients until a restore has opened it.
+    pub is_closed: bool,
 }
 
 /// The result of a successful bootstrap.

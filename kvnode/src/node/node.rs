@@ -26,7 +26,7 @@ use super::operation::{
     ListResult, OperationOptions, PutValue, ReadResult, UpdateReceipt, UpdateWrite, WriteReceipt,
 };
 use super::replica::{claim, saved_feed};
-use super::ring::{adoption, bootstrap, history, rebalance, recovery};
+use super::ring::{adoption, bootstrap, change, history, rebalance, recovery};
 use super::service::NodeService;
 use super::status::{health, view};
 use super::watch::{NoticeStream, WatchError, WatchQuery, watcher};
@@ -182,6 +182,14 @@ impl NodeService for Node {
 
     fn cluster_id(&self) -> Option<ClusterId> {
         self.groups.replica.ring().map(|ring| ring.cluster())
+    }
+
+    fn is_closed(&self) -> Option<bool> {
+        self.groups.replica.ring().map(|ring| ring.is_closed())
+    }
+
+    async fn open(&self) -> Result<Option<EpochNumber>, String> {
+        change::open(&self.groups.ring).await
     }
 
     async fn health(&self) -> HealthDocument {

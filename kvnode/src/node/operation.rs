@@ -141,6 +141,16 @@ pub(crate) struct FailedOperation {
     pub replicas_total: usize,
 }
 
+impl FailedOperation {
+    /// The failure of any operation before a ring exists.
+    pub(crate) const NO_RING: Self = Self {
+        failure: OperationFailure { kind: FailureKind::NoRing, may_be_applied: false, required: 0, received: 0 },
+        epoch: EpochNumber(0),
+        partition: None,
+        replicas_total: 0,
+    };
+}
+
 /// A range of keys to list.
 #[derive(Debug, Clone)]
 pub(crate) struct ListQuery {

@@ -100,6 +100,10 @@ pub(crate) trait NodeService: Clone + Send + Sync + 'static {
     fn view(&self) -> ClusterView;
     /// Returns the cluster id; `None` until this node has a ring.
     fn cluster_id(&self) -> Option<ClusterId>;
+    /// Whether the ring awaits the end of its restore; `None` until this node has a ring.
+    fn is_closed(&self) -> Option<bool>;
+    /// Opens a closed ring to clients. Returns the epoch that has opened it, or `None` if it already was open.
+    fn open(&self) -> impl Future<Output = Result<Option<EpochNumber>, String>> + Send;
     /// Asks every member for its report and assesses the cluster.
     fn health(&self) -> impl Future<Output = HealthDocument> + Send;
     /// Assesses the cluster without waiting, from the reports at hand.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::Config;
 use futures_util::future::join;
+use kvnode_api::tokens;
 use protocol::id::NodeName;
 
 use super::is_standalone;
@@ -45,10 +46,10 @@ async fn form_ring(node: &Node, config: &Config) {
     let pause_factor =
         if own_position < EAGER_BOOTSTRAP_NODES { 1 } else { u32::try_from(own_position).unwrap_or(u32::MAX) };
     let pause = BOOTSTRAP_PAUSE * pause_factor;
-    let request = BootstrapParams { nodes, replicas, partitions: config.partitions };
 
     loop {
-        match node.bootstrap(request.clone()).await {
+        let (nodes, is_closed) = (nodes.clone(), has_closed_start_mark(config));
+        match node.bootstrap(BootstrapParams { nodes, replicas, partitions: config.partitions, is_closed }).await {
             Ok(formed) => {
                 return tracing::info!(cluster = %formed.cluster, epoch = %formed.epoch, already = formed.already, "the ring is formed");
             }
@@ -66,6 +67,12 @@ async fn form_ring(node: &Node, config: &Config) {
         }
         clock::sleep(pause).await;
     }
+}
+
+/// The file is read for each attempt, because the mark may arrive while this node waits for the others.
+fn has_closed_start_mark(config: &Config) -> bool {
+    let text = config.tokens_file.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
+    text.is_some_and(|text| tokens::has_closed_start_mark(&text))
 }
 
 async fn warn_without_ring(node: &Node, gossip: &GossipHandle, config: &Config) {

@@ -207,7 +207,7 @@ pub(crate) async fn find_mismatches(
     for chunk in expected.chunks(100) {
         let get = |(key, _): &(String, Option<String>)| BatchOperation::Get { key: key.clone() };
         let request = BatchRequest { operations: chunk.iter().map(get).collect() };
-        let response = client.batch(&request, options).await.expect("the cluster answers");
+        let response = client.batch_results(&request, options).await.expect("the cluster answers");
         for ((key, expected), result) in chunk.iter().zip(response.results) {
             let decode = |text: String| base64::engine::general_purpose::STANDARD.decode(text).expect("base64");
             let found = result.value.map(|text| String::from_utf8_lossy(&decode(text)).into_owned());

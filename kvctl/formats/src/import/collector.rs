@@ -13,6 +13,7 @@ use kvclient::line::Line;
 use kvnode_api::key_text;
 use kvnode_api::types::times;
 use protocol::key::Key;
+use serde_json::Value;
 
 use super::{ConversionReport, ConvertOptions, Error};
 
@@ -20,6 +21,12 @@ use super::{ConversionReport, ConvertOptions, Error};
 const MAX_REPORTED: usize = 20;
 /// Maximum number of characters of a field name that a message quotes.
 const MAX_FIELD_NAME_CHARS: usize = 40;
+/// Other names for the optional fields, without case and separators, and what to write instead.
+const MISNAMED_FIELDS: [(&[&str], &str); 3] = [
+    (&["ttl", "expires", "expiry", "expiration", "expiresat", "expireat"], "a timestamp in expires_at"),
+    (&["contenttype"], "content_type"),
+    (&["contentencoding"], "content_encoding"),
+];
 /// Some readers end a line at a lone CR, and others keep it in the value.
 pub(super) const STRAY_CR: &str =
     "there is a carriage return inside the line; use one kind of line ending, or quote the value";
@@ -127,7 +134,26 @@ impl<'a> EntryCollector<'a> {
         }
     }
 
+    /// Refuses the whole file.
+    pub(super) fn refuse(&mut self, reason: String) {
+        if self.report.refusals.len() < MAX_REPORTED && !self.report.refusals.contains(&reason) {
+            self.report.refusals.push(reason);
+        }
+    }
+
+    /// Refuses a file that is incomplete for this reason, unless the user expects that.
+    pub(super) fn refuse_partial(&mut self, reason: &str) {
+        if !self.options.intent.allows_partial {
+            self.refuse(format!("{reason}; to import what it has, add --allow-partial"));
+        }
+    }
+
+    /// Notes a field that is ignored, or refuses it if the key would lack a setting that it asks for.
     pub(super) fn unknown_field(&mut self, name: &str) {
+        let letters = name.to_ascii_lowercase().replace(['_', '-', ' '], "");
+        if let Some((_, known)) = MISNAMED_FIELDS.iter().find(|(spellings, _)| spellings.contains(&letters.as_str())) {
+            return self.refuse(format!("the field {name:?} would be ignored; remove it, or write {known}"));
+        }
         if self.unknown.len() < MAX_REPORTED {
             self.unknown.insert(name.chars().take(MAX_FIELD_NAME_CHARS).collect());
         }
@@ -160,4 +186,16 @@ pub(super) fn decode_text_value(options: &ConvertOptions<'_>, text: &str) -> Res
 
 pub(super) fn decode_utf8(bytes: &[u8]) -> Result<&str, String> {
     std::str::from_utf8(bytes).map_err(|_| "this is not UTF-8; save the file as UTF-8".to_owned())
+}
+
+/// The fields of a JSON object.
+pub(super) type Fields = serde_json::Map<String, Value>;
+
+/// Removes a field that is a string, null or absent.
+pub(super) fn take_string(fields: &mut Fields, name: &str) -> Result<Option<String>, String> {
+    match fields.remove(name) {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text)),
+        Some(_) => Err(format!("\"{name}\" must be a string; put it in quotes")),
+    }
 }

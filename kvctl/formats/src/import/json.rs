@@ -10,19 +10,18 @@ use std::io::{BufRead, Read};
 use kvnode_api::key_text;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use super::collector::{EntryCollector, ImportEntry, InputPosition, decode_base64, decode_utf8};
+use super::collector::{EntryCollector, Fields, ImportEntry, InputPosition, decode_base64, decode_utf8, take_string};
+use super::etcd::EtcdExport;
 use super::{Error, ImportFormat, ValueEncoding};
 use crate::backup::{self, BackupVerifier};
 use crate::input::{BoundedLines, MAX_ENTRY_BYTES, ReadBudget};
 
-type Fields = Map<String, Value>;
-
 const EXPECTED_OBJECT: &str = r#"expected an object such as {"key":"name","value_text":"hello"}"#;
 const PLAIN_TEXT_HINT: &str = r#"for plain text, name the field "value_text" or add --values text"#;
-const LOOKS_LIKE_TEXT: &str = "\"value\" was decoded as base64, but looks like plain text; for plain text, name the \
-    field \"value_text\" or add --values text";
+const LOOKS_LIKE_TEXT: &str = "\"value\" is valid base64, but looks like plain text; name the field \"value_text\", or \
+    add --values text or --values base64";
 /// Fields that must not be repeated. Others may be, such as `"//"` for comments.
 const STORED_FIELDS: [&str; 6] = ["key", "value", "value_text", "content_type", "content_encoding", "expires_at"];
 /// Fields of `kvctl kv list`, in which `text` is the key.
@@ -44,7 +43,7 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
         let line = text_file::line_content(raw);
         if line.starts_with(backup::HEADER_PREFIX) {
             if let Some(previous_backup) = &current_backup {
-                warn_about_backup(previous_backup, collector);
+                finish_backup(previous_backup, collector);
             }
             current_backup = Some(BackupVerifier::default());
         }
@@ -69,7 +68,7 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
     }
 
     if let Some(last_backup) = &current_backup {
-        warn_about_backup(last_backup, collector);
+        finish_backup(last_backup, collector);
     }
     Ok(())
 }
@@ -77,11 +76,11 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
 /// Reads a line that is not part of a backup.
 fn read_unverified_line(place: InputPosition, line: &[u8], collector: &mut EntryCollector<'_>) {
     if backup::is_metadata_line(line) {
-        collector.warn_at(place, "the checksum cannot be verified without the first line of its backup");
+        collector.refuse_partial("it has a part of a backup without its first line");
         return;
     }
     let value = decode_utf8(line).and_then(|text| serde_json::from_str(text).map_err(|error| syntax_error(&error)));
-    let entry = value.and_then(|value| parse_native_entry(place, value, collector));
+    let entry = value.and_then(|value| parse_native_entry(value, collector));
     collector.record(place, entry);
 }
 
@@ -95,13 +94,13 @@ fn decode_backup_line(line: kvclient::line::Line) -> Result<ImportEntry, String>
     })
 }
 
-/// Warns about the unknown fields of a backup that has been read, and about a missing trailer.
-fn warn_about_backup(verifier: &BackupVerifier, collector: &mut EntryCollector<'_>) {
+/// Reports the unknown fields of a backup that has been read, and a missing trailer.
+fn finish_backup(verifier: &BackupVerifier, collector: &mut EntryCollector<'_>) {
     verifier.skipped.iter().for_each(|name| collector.unknown_field(name));
     if verifier.end.is_none() {
         let keys = verifier.position.keys;
         let unverified = verifier.position.keys - verifier.verified.keys;
-        collector.warn(format!(
+        collector.refuse_partial(&format!(
             "the backup is truncated after {keys} keys; no checksum covers the last {unverified} of them"
         ));
     }
@@ -109,15 +108,6 @@ fn warn_about_backup(verifier: &BackupVerifier, collector: &mut EntryCollector<'
 
 fn syntax_error(error: &serde_json::Error) -> String {
     format!("this is not valid JSON: {}", error.to_string().replace(" line 1", ""))
-}
-
-/// Removes a field that is a string, null or absent.
-fn take_string(fields: &mut Fields, name: &str) -> Result<Option<String>, String> {
-    match fields.remove(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::String(text)) => Ok(Some(text)),
-        Some(_) => Err(format!("\"{name}\" must be a string; put it in quotes")),
-    }
 }
 
 /// The JSON value in the place of an entry.
@@ -180,17 +170,13 @@ fn into_fields(value: RawEntry) -> Result<Fields, String> {
 }
 
 /// Parses an entry in kvctl's own JSON format.
-fn parse_native_entry(
-    place: InputPosition,
-    value: RawEntry,
-    collector: &mut EntryCollector<'_>,
-) -> Result<ImportEntry, String> {
+fn parse_native_entry(value: RawEntry, collector: &mut EntryCollector<'_>) -> Result<ImportEntry, String> {
     let mut fields = into_fields(value)?;
     let key =
         take_string(&mut fields, "key")?.ok_or_else(|| format!("the field \"key\" is missing; {EXPECTED_OBJECT}"))?;
     let key = key_text::decode(key.as_bytes()).map_err(|error| format!("the key: {error}; write % as %25"))?.into();
 
-    let value = take_native_value(place, &mut fields, collector)?;
+    let value = take_native_value(&mut fields, collector.options.values)?;
 
     let mut optional = |name| take_string(&mut fields, name);
     let content_type = optional("content_type")?;
@@ -204,12 +190,7 @@ fn parse_native_entry(
 }
 
 /// Removes and decodes `value_text` or `value`. The latter is base64, unless the user has declared values to be text.
-fn take_native_value(
-    place: InputPosition,
-    fields: &mut Fields,
-    collector: &mut EntryCollector<'_>,
-) -> Result<Vec<u8>, String> {
-    let encoding = collector.options.values;
+fn take_native_value(fields: &mut Fields, encoding: Option<ValueEncoding>) -> Result<Vec<u8>, String> {
     let with_hint = |reason: String| if encoding.is_none() { format!("{reason}; {PLAIN_TEXT_HINT}") } else { reason };
     let value = match (take_string(fields, "value").map_err(with_hint)?, take_string(fields, "value_text")?) {
         (Some(_), Some(_)) => return Err(r#"it has both "value" and "value_text"; remove one"#.to_owned()),
@@ -218,14 +199,21 @@ fn take_native_value(
         (Some(text), None) if encoding == Some(ValueEncoding::Text) => text.into(),
         (Some(text), None) => {
             let bytes = decode_base64("value", &text).map_err(with_hint)?;
-            // An entry with an ETag comes from a listing, whose values are known to be base64.
-            if encoding.is_none() && !fields.contains_key("etag") && looks_like_text(&text, &bytes) {
-                collector.warn_at(place, LOOKS_LIKE_TEXT);
+            // An export marks such a value with its size, and a listing with its ETag.
+            let is_marked = fields.get("size").is_some_and(|size| *size == bytes.len()) || fields.contains_key("etag");
+            if encoding.is_none() && !is_marked && looks_like_text(&text, &bytes) {
+                return Err(LOOKS_LIKE_TEXT.to_owned());
             }
             bytes
         }
     };
     Ok(value)
+}
+
+/// Whether an import would take this base64 for plain text, unless its line states the value's size.
+pub fn is_ambiguous_base64(value: &str) -> bool {
+    value.len() <= MAX_SUSPECT_TEXT_BYTES
+        && decode_base64("value", value).is_ok_and(|bytes| looks_like_text(value, &bytes))
 }
 
 /// Whether valid base64 is more likely a number, a word or a path than an encoded value.
@@ -248,11 +236,7 @@ fn looks_like_text(written: &str, decoded: &[u8]) -> bool {
 }
 
 /// An entry of `consul kv export`, or of Consul's HTTP API, which capitalises the fields.
-fn parse_consul_entry(
-    place: InputPosition,
-    entry: RawEntry,
-    collector: &mut EntryCollector<'_>,
-) -> Result<ImportEntry, String> {
+fn parse_consul_entry(entry: RawEntry, collector: &mut EntryCollector<'_>) -> Result<ImportEntry, String> {
     let mut fields: Fields =
         into_fields(entry)?.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
     let key = take_string(&mut fields, "key")?.ok_or("the field \"key\" is missing")?;
@@ -261,39 +245,25 @@ fn parse_consul_entry(
         return Err("the field \"value\" is missing".to_owned());
     }
     let value = decode_base64("value", &take_string(&mut fields, "value")?.unwrap_or_default())?;
-    if fields.get("flags").is_some_and(|flags| flags != 0) {
-        collector.warn_at(place, "Consul's flags are not imported");
-    }
+    let flags = fields.get("flags").filter(|flags| !flags.is_null()).map_or(Some(0), Value::as_u64);
+    let flags = flags.ok_or("\"flags\" must be a whole number, and not negative")?;
+    let content_type = (flags != 0).then(|| consul_proxy::saved::with_flags(flags));
     for name in ["namespace", "partition"].into_iter().filter(|name| fields.contains_key(*name)) {
         collector.unknown_field(name);
     }
-    Ok(ImportEntry { key: key.into(), value, ..ImportEntry::default() })
-}
-
-/// An entry of `etcdctl get -w json`, which omits an empty value.
-fn parse_etcd_entry(
-    place: InputPosition,
-    value: RawEntry,
-    collector: &mut EntryCollector<'_>,
-) -> Result<ImportEntry, String> {
-    let mut fields = into_fields(value)?;
-    let key = decode_base64("key", &take_string(&mut fields, "key")?.ok_or("the field \"key\" is missing")?)?;
-    let value = decode_base64("value", &take_string(&mut fields, "value")?.unwrap_or_default())?;
-    if fields.get("lease").is_some_and(|lease| lease != 0) {
-        collector.warn_at(place, "the key has a lease in etcd, and is imported without an expiry time");
-    }
-    Ok(ImportEntry { key, value, ..ImportEntry::default() })
+    Ok(ImportEntry { key: key.into(), value, content_type, ..ImportEntry::default() })
 }
 
 /// Reads a sequence of JSON documents: arrays of entries, responses of etcd, or single entries.
 pub(super) fn read_documents(source: impl Read, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
     let allowance = ReadBudget::new(MAX_ENTRY_BYTES);
     let mut json = serde_json::Deserializer::from_reader(allowance.guard(source, "an entry is longer than 8 MiB"));
-    let mut visitor = DocumentVisitor { collector, allowance, entries: 0, non_empty_entries: 0, in_etcd_kvs: false };
+    let mut visitor =
+        DocumentVisitor { collector, allowance, entries: 0, in_etcd_kvs: false, etcd: EtcdExport::default() };
     loop {
         // If another document follows, `end` fails without consuming any of it.
         let parsed = match json.end() {
-            Ok(()) => return Ok(()),
+            Ok(()) => break,
             Err(error) if error.is_io() => Err(error),
             Err(_) => (&mut visitor).deserialize(&mut json),
         };
@@ -304,15 +274,16 @@ pub(super) fn read_documents(source: impl Read, collector: &mut EntryCollector<'
             _ => Error::Malformed(format!("it is not valid JSON: {error}")),
         })?;
     }
+    visitor.etcd.finish(visitor.collector);
+    Ok(())
 }
 
 struct DocumentVisitor<'a, 'b> {
     collector: &'a mut EntryCollector<'b>,
     allowance: ReadBudget,
     entries: u64,
-    /// Entries that are invalid or whose value is not empty.
-    non_empty_entries: u64,
     in_etcd_kvs: bool,
+    etcd: EtcdExport,
 }
 
 impl DocumentVisitor<'_, '_> {
@@ -321,36 +292,23 @@ impl DocumentVisitor<'_, '_> {
         self.allowance.renew(MAX_ENTRY_BYTES);
         self.entries += 1;
         let place = InputPosition::Entry(self.entries);
-        let entry = self.parse_entry(place, value);
-
-        // `end_etcd` warns about an export in which every value is empty.
-        let has_empty_value = entry.as_ref().is_ok_and(|entry| entry.value.is_empty());
-        if !has_empty_value {
-            self.non_empty_entries += 1;
+        if let Some(entry) = self.parse_entry(value).transpose() {
+            self.collector.record(place, entry);
         }
-        self.collector.record(place, entry);
     }
 
     /// Parses an entry in the format that the user named, or that its position or fields reveal.
-    fn parse_entry(&mut self, place: InputPosition, value: RawEntry) -> Result<ImportEntry, String> {
-        let has_consul_flags = matches!(&value, RawEntry::Object(JsonObject { fields, .. })
-            if fields.contains_key("flags") || fields.contains_key("Flags"));
-        match self.collector.options.format {
-            Some(ImportFormat::Etcd) => parse_etcd_entry(place, value, self.collector),
-            _ if self.in_etcd_kvs => parse_etcd_entry(place, value, self.collector),
-            Some(ImportFormat::Consul) => parse_consul_entry(place, value, self.collector),
-            None if has_consul_flags => parse_consul_entry(place, value, self.collector),
-            _ => parse_native_entry(place, value, self.collector),
+    fn parse_entry(&mut self, value: RawEntry) -> Result<Option<ImportEntry>, String> {
+        let field = |name| if let RawEntry::Object(object) = &value { object.fields.get(name) } else { None };
+        let format = self.collector.options.format;
+        if format == Some(ImportFormat::Etcd) || self.in_etcd_kvs {
+            return self.etcd.parse_entry(into_fields(value)?, self.collector);
         }
-    }
 
-    fn end_etcd(&mut self, response: &Fields) {
-        if response.get("more").is_some_and(|more| more == true) {
-            self.collector.warn("etcd has more keys than this file; export them without --limit".to_owned());
-        }
-        if self.entries > 0 && self.non_empty_entries == 0 {
-            self.collector.warn("every value is empty; was it exported with --keys-only?".to_owned());
-        }
+        let has_consul_flags = field("flags").or(field("Flags")).is_some();
+        let is_consul = format.map_or(has_consul_flags, |format| format == ImportFormat::Consul);
+        let parse = if is_consul { parse_consul_entry } else { parse_native_entry };
+        parse(value, self.collector).map(Some)
     }
 }
 
@@ -394,7 +352,7 @@ impl<'de> Visitor<'de> for &mut DocumentVisitor<'_, '_> {
 
         // An object with a `key` is an entry, even if it has fields that are named like those of etcd's response.
         if is_etcd && !object.fields.contains_key("key") {
-            self.end_etcd(&object.fields);
+            self.etcd.end_response(&object.fields);
         } else {
             self.collect_entry(RawEntry::Object(object));
         }

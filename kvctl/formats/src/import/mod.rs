@@ -2,12 +2,13 @@
 //!
 //! `detect` recognises the format. `json`, `dotenv` and `table` parse one family each and hand their entries to
 //! `collector`, which validates and writes them. `staged` reads the result back, with only the last entry of each key.
-//! `rows` splits CSV for `table`, and `sorted` orders the entries for `staged`.
+//! `etcd` checks an export for `json`, `rows` splits CSV for `table`, and `sorted` orders the entries for `staged`.
 //! Values never appear in a message, because they may be secret.
 
 mod collector;
 mod detect;
 mod dotenv;
+mod etcd;
 mod json;
 mod rows;
 mod sorted;
@@ -18,6 +19,7 @@ mod tests;
 
 use std::io::{self, BufReader, Read, Write};
 
+pub use json::is_ambiguous_base64;
 pub use staged::StagedEntries;
 
 use self::collector::EntryCollector;
@@ -54,6 +56,24 @@ pub enum ValueEncoding {
     Text,
 }
 
+/// The treatment of a key that has a lease in etcd. An export does not say when the lease ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LeasedKeys {
+    Skip,
+    /// Import it without an expiry time.
+    Keep,
+}
+
+/// The user's choices for input whose meaning is in doubt.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct ImportIntent {
+    pub leased_keys: Option<LeasedKeys>,
+    /// Accept a truncated backup, and an export of etcd that has only some of its keys.
+    pub allows_partial: bool,
+    /// Accept an empty file, and an export of etcd in which every value is empty.
+    pub allows_empty: bool,
+}
+
 /// Options for reading an import file.
 #[derive(Debug, Default)]
 pub struct ConvertOptions<'a> {
@@ -65,6 +85,7 @@ pub struct ConvertOptions<'a> {
     pub file_name: &'a str,
     /// A prefix to prepend to every imported key.
     pub add_prefix: &'a [u8],
+    pub intent: ImportIntent,
 }
 
 /// The result of a conversion.
@@ -78,6 +99,8 @@ pub struct ConversionReport {
     pub invalid: u64,
     /// The position and reason of the first invalid entries.
     pub errors: Vec<String>,
+    /// Why the file as a whole must not be imported, each with the option that accepts it.
+    pub refusals: Vec<String>,
     /// Warnings about valid entries.
     pub warnings: Vec<String>,
 }
@@ -114,7 +137,8 @@ impl From<io::Error> for Error {
     }
 }
 
-/// Writes the entries of `source` to `out` as JSON lines. They must not be stored if the report has errors.
+/// Writes the entries of `source` to `out` as JSON lines. They must not be stored if the report has errors or
+/// refusals.
 ///
 /// # Errors
 /// See [`Error`].
@@ -132,6 +156,10 @@ pub fn convert(
     let format = options.format.or_else(|| detect::format(&sample, options.file_name)).ok_or(Error::UnknownFormat)?;
     let source = BufReader::new(source);
     let mut collector = EntryCollector::new(options, out);
+    if sample.trim().is_empty() && !options.intent.allows_empty {
+        collector
+            .refuse("it is empty, as after an export that failed; if that is intended, add --allow-empty".to_owned());
+    }
     match format {
         ImportFormat::Lines => json::read_lines(source, &mut collector)?,
         ImportFormat::Json | ImportFormat::Etcd | ImportFormat::Consul => json::read_documents(source, &mut collector)?,

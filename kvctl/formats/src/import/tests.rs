@@ -21,7 +21,12 @@ fn convert_to_lines(bytes: &[u8], options: &ConvertOptions<'_>) -> Vec<String> {
         format!("{}={}", line.key, STANDARD.decode(line.value).unwrap().escape_ascii())
     });
     let errors = report.errors.iter().map(|error| format!("error: {error}"));
-    entries.chain(errors).chain(report.warnings.iter().map(|warning| format!("warning: {warning}"))).collect()
+    let refusals = report.refusals.iter().map(|reason| format!("refused: {reason}"));
+    entries
+        .chain(errors)
+        .chain(refusals)
+        .chain(report.warnings.iter().map(|warning| format!("warning: {warning}")))
+        .collect()
 }
 
 /// Checks a text in UTF-8 and as Windows saves it. An expected line may end in `...`.
@@ -43,6 +48,13 @@ fn check(text: &str, expected: &[&str]) {
     check_with(&ConvertOptions::default(), text, expected);
 }
 
+#[track_caller]
+fn check_intent(intent: ImportIntent, text: &str, expected: &[&str]) {
+    check_with(&ConvertOptions { intent, ..ConvertOptions::default() }, text, expected);
+}
+
+const PARTIAL: ImportIntent = ImportIntent { leased_keys: None, allows_partial: true, allows_empty: false };
+
 #[test]
 fn lines_arrays_and_indented_objects_hold_the_same_entries() {
     let (first, second) = (r#"{"key":"a%2Fb","value":"aGk="}"#, r#"{"key":"c d","value_text":"8080"}"#);
@@ -50,7 +62,8 @@ fn lines_arrays_and_indented_objects_hold_the_same_entries() {
     for text in [format!("{first}\n\n{second}"), format!("[{first},\n{second}]\n"), indented] {
         check(&text, &["a/b=hi", "c%20d=8080"]);
     }
-    check("", &[]);
+    check("\n", &["refused: it is empty..."]);
+    check_intent(ImportIntent { allows_empty: true, ..ImportIntent::default() }, "", &[]);
     check("[]", &[]);
 }
 
@@ -62,31 +75,77 @@ fn the_output_of_etcdctl_is_read() {
         "app/empty=",
         "app/leased=x",
         "app/port=8080",
-        "warning: entry 4: the key has a lease in etcd...",
+        "refused: it has keys with a lease...",
     ];
     let text = include_str!("fixtures/etcdctl-3.4.json");
     check(text, &expected);
     check(&format!("{:#}", serde_json::from_str::<serde_json::Value>(text).unwrap()), &expected);
+    let with_leases = |choice| ImportIntent { leased_keys: Some(choice), ..ImportIntent::default() };
+    check_intent(with_leases(LeasedKeys::Keep), text, &expected[..5]);
+    check_intent(with_leases(LeasedKeys::Skip), text, &[&expected[..3], &expected[4..5]].concat());
     check(r#"{"header":{"revision":1}}"#, &[]);
-    let partial = r#"{"header":{},"kvs":[{"key":"YQ=="}],"more":true,"count":5}"#;
-    check(partial, &["a=", "warning: etcd has more keys...", "warning: every value is empty..."]);
+}
+
+#[test]
+fn export_of_etcd_must_have_all_keys_and_their_values() {
+    let page = |key: &str, count: u64| {
+        format!(r#"{{"header":{{}},"kvs":[{{"key":"{key}","value":"8080"}}],"more":{},"count":{count}}}"#, count > 1)
+    };
+    let (a, b, partial) = ("a=...", "b=...", "refused: etcd has more keys...");
+    check(&[page("YQ==", 2), page("Yg==", 1)].concat(), &[a, b]);
+    check(&[page("YQ==", 1), page("Yg==", 1)].concat(), &[a, b]);
+    check(&[page("YQ==", 3), page("Yg==", 1)].concat(), &[a, b, partial]);
+    check(&page("YQ==", 2), &[a, partial]);
+    check(r#"{"header":{},"count":5}"#, &[partial]);
+    check_intent(PARTIAL, &page("YQ==", 2), &[a]);
+
+    let keys_only = r#"{"header":{},"kvs":[{"key":"YQ=="}],"count":1}"#;
+    check_intent(PARTIAL, keys_only, &["a=", "refused: every value is empty..."]);
+    check_intent(ImportIntent { allows_empty: true, ..ImportIntent::default() }, keys_only, &["a="]);
+}
+
+#[test]
+fn snapshots_of_other_stores_name_their_export() {
+    let mut bbolt = vec![0; 4096];
+    bbolt[16..20].copy_from_slice(b"\xed\xda\x0c\xed");
+    let mut tar = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    tar.write_all(&[&b"meta.json"[..], &[0; 503]].concat()).unwrap();
+    for (snapshot, export) in [(bbolt, "etcdctl get --prefix '' -w json"), (tar.finish().unwrap(), "consul kv export")]
+    {
+        let found = convert_to_lines(&snapshot, &ConvertOptions::default());
+        assert!(found[0].starts_with("failed: it is a snapshot") && found[0].ends_with(export), "{found:?}");
+    }
+}
+
+#[test]
+fn misnamed_setting_is_refused() {
+    check(r#"{"key":"a","value_text":"1","TTL":"5m"}"#, &["a=1", "refused: the field \"TTL\" would be ignored..."]);
+    check("key,value,ContentType\na,1,a/b\n", &["a=1", "refused: the field \"contenttype\" would be ignored..."]);
 }
 
 #[test]
 fn consul_keys_are_not_percent_decoded() {
     let text = r#"[{"key":"a%20b","flags":0,"value":"NDI="},{"key":"dir/","flags":7,"value":""}]"#;
-    check(text, &["a%2520b=42", "dir/=", "warning: entry 2: Consul's flags are not imported"]);
+    check(text, &["a%2520b=42", "dir/="]);
+    let mut out = Vec::new();
+    convert(Box::new(text.as_bytes()), &ConvertOptions::default(), &mut out).unwrap();
+    let types = out.split_inclusive(|byte| *byte == b'\n').map(|line| Line::read(line).unwrap().0.content_type);
+    assert!(types.eq([None, Some(r#"application/octet-stream; consul-flags="7""#.to_owned())]));
     check(r#"[{"Key":"a","Flags":0,"Value":null,"LockIndex":0}]"#, &["a="]);
 }
 
 #[test]
-fn plain_text_in_the_base64_field_keeps_its_meaning_with_a_warning() {
+fn plain_text_in_the_base64_field_is_refused() {
     let line = |value: &str| format!(r#"{{"key":"a","value":"{value}"}}"#);
-    let warning = "warning: line 1: \"value\" was decoded as base64, but looks like plain text...";
-    check(&line("8080"), &[r"a=\xf3O4", warning]);
-    for text in ["true", "True", "INFO", "postgres", "/var/lib", "myServer"] {
-        check(&line(text), &["a=...", warning]);
+    let error = "error: line 1: \"value\" is valid base64, but looks like plain text...";
+    for text in ["8080", "true", "True", "INFO", "postgres", "/var/lib", "myServer"] {
+        check(&line(text), &[error]);
     }
+    let as_base64 = ConvertOptions { values: Some(ValueEncoding::Base64), ..ConvertOptions::default() };
+    check_with(&as_base64, &line("8080"), &[r"a=\xf3O4"]);
+    check(r#"{"key":"a","value":"8080","size":3}"#, &[r"a=\xf3O4"]);
+    check(r#"{"key":"a","value":"8080","size":4}"#, &[error]);
+    check(r#"[{"key":"a","flags":0,"value":"8080"}]"#, &[r"a=\xf3O4"]);
     for (encoded, value) in [("MTAw", "a=100"), ("b2xk", "a=old"), ("AP8=", "a=..."), ("q83vEjRWeJCr", "a=...")] {
         check(&line(encoded), &[value]);
     }
@@ -129,9 +188,10 @@ fn a_backup_is_verified() {
     let error = convert(Box::new(damaged.as_bytes()), &ConvertOptions::default(), &mut Vec::new()).unwrap_err();
     assert!(matches!(error, Error::Damaged { line: 7, intact_lines: 4, .. }), "{error:?}");
     let lines: Vec<&str> = damaged.lines().collect();
-    let cut = "warning: the backup is truncated after 3 keys; no checksum covers the last 1 of them";
+    let cut = "refused: the backup is truncated after 3 keys; no checksum covers the last 1 of them...";
     check(&lines[..5].join("\n"), &["a=100", "b=100", "c=900", cut]);
-    check(&lines[5..].join("\n"), &["d=100", "warning: line 2 and 1 more: the checksum cannot be verified..."]);
+    check(&lines[5..].join("\n"), &["d=100", "refused: it has a part of a backup without its first line..."]);
+    check_intent(PARTIAL, &lines[..4].join("\n"), &["a=100", "b=100"]);
 }
 
 #[test]

@@ -138,7 +138,11 @@ async fn lock_and_record_intent(
     volumes::record(target, &pending.resources.plan)?;
     pending.nodes.begin()?;
     target.save_state_before_change(session, &connected.caller, connected.engine)?;
-    transaction.record_up(connected, pending.state.shares_secrets).await
+    transaction.record_up(connected, pending.state.shares_secrets).await?;
+    if session.restore_command.is_some() {
+        Box::pin(credentials::deliver_closed_start_mark(command, connected, pending.has_parameters())).await?;
+    }
+    Ok(())
 }
 
 /// Returns `result` unchanged. If it is an error, this first warns of the resources that keep running and their cost.

@@ -83,6 +83,11 @@ pub(crate) fn warn_of_unfinished(session: &Session, target: &Target) {
     }
 }
 
+/// Returns the directory of a cluster that this machine manages.
+pub(crate) fn cluster_dir(session: &Session, target: &Target) -> Result<ClusterDir, CommandError> {
+    Ok(inspect(session, target)?.dir)
+}
+
 /// The command that holds a cluster's lock.
 #[derive(PartialEq, Eq)]
 pub(crate) struct LockHolder {

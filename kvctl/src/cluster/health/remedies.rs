@@ -4,6 +4,7 @@
 //! of their health document.
 
 use infra::topology::NodeName;
+use kvnode_api::health::RESTORE_TOPIC;
 use kvnode_api::types::{Advice, ConditionKind};
 
 use super::status::ClusterAssessment;
@@ -16,6 +17,12 @@ impl ClusterAssessment {
     pub(crate) fn with_remedies(mut self, unfinished: Unfinished, can_start: impl Fn(&NodeName) -> bool) -> Self {
         let is_admitted = admit(Operation::StartNode, &unfinished).is_ok();
         for condition in self.evaluation.health.iter_mut().flat_map(|health| &mut health.conditions) {
+            if let Some(command) =
+                unfinished.restore_command.as_ref().filter(|_| condition.topic.as_deref() == Some(RESTORE_TOPIC))
+            {
+                condition.advice.commands = vec![command.clone()];
+            }
+
             let is_away = matches!(condition.kind, ConditionKind::NodeDown | ConditionKind::NodeUnreachable);
             let Some(Ok(node)) = condition.node.as_deref().map(str::parse::<NodeName>) else { continue };
             if is_away && is_admitted && can_start(&node) {

@@ -2,9 +2,11 @@
 //!
 //! The nodes do not report this as a condition, and it changes no exit code: the operator may have chosen it.
 
-use kvnode_api::types::HealthDocument;
+use kvnode_api::types::{HealthDocument, RingDocument};
 
 use super::check::{CheckGrade, DoctorCheck};
+use crate::error::CommandError;
+use crate::exit_code::Exit;
 
 const NEW_LAYOUT: &str = "--replicas 3";
 
@@ -24,6 +26,18 @@ pub(crate) fn copy_advice(layout: &str) -> String {
 
 pub(crate) fn warning(replicas: usize, nodes: usize) -> Option<String> {
     Some(format!("warning: {}\n         {}", describe(replicas, nodes)?, copy_advice(NEW_LAYOUT)))
+}
+
+/// Refuses to add a node to a ring with one replica, because that looks like redundancy.
+pub(crate) fn refuse_new_node(ring: &RingDocument, node: &str) -> Result<(), CommandError> {
+    if ring.replicas > 1 || ring.nodes.iter().any(|member| member.name == node) {
+        return Ok(());
+    }
+    let risk = format!("each key has a single replica, so {node} would add no copy, but one more disk that loses keys");
+    Err(CommandError::new(Exit::Refused, risk)
+        .hint("nothing was changed")
+        .hint(copy_advice(NEW_LAYOUT))
+        .hint("to spread the single copies over more nodes, add --accept-risk"))
 }
 
 pub(super) fn check(health: &HealthDocument) -> Option<DoctorCheck> {

@@ -21,6 +21,7 @@ use super::requirements::{self, Inspections};
 use super::target::{HostsTarget, read, resolve};
 use super::{access, credentials, failure, lost_data, observation};
 use crate::advice::quote_path;
+use crate::cluster::lifecycle::closed_start;
 use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::node_settings::SettingsRollout;
 use crate::cluster::lifecycle::startup::ClusterStartup;
@@ -94,7 +95,8 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let timeout = options.up.timeout;
     let deadline = UpDeadline::new(began, timeout, DEFAULT_TIMEOUT);
     let earlier_settings = with_engine(&target.state.settings, target.desired.draft().engine);
-    if target.state.formed && rollout.start_stopped(&stopped).await? {
+    // In a restore, no node may start before the playbook has delivered the mark for a closed ring.
+    if target.state.formed && session.restore_command.is_none() && rollout.start_stopped(&stopped).await? {
         target.state = HostsState::load(&target.dir)?;
     }
 
@@ -130,6 +132,7 @@ fn prepare_cluster_dir(session: &Session, target: &mut HostsTarget, binary: Opti
 
     store_binary(session, target, binary)?;
     save_state_and_secrets(target)?;
+    closed_start::record_and_mark(session, &target.dir)?;
     certificates::renew_due(session, &target.dir, target.hosts.topology())?;
     Ok(())
 }
@@ -388,8 +391,13 @@ impl HostsUpRun<'_> {
         // Leaving nodes take part in the ring change, but only the others have to become ready.
         let was_formed = state.formed;
         let staying = NodeClients::new(dir, desired.topology())?;
-        let startup =
-            ClusterStartup { progress, topology: desired.topology(), clients: &staying, deadline: &self.deadline };
+        let startup = ClusterStartup {
+            progress,
+            topology: desired.topology(),
+            clients: &staying,
+            deadline: &self.deadline,
+            starts_closed: self.session.restore_command.is_some(),
+        };
         if was_formed {
             self.await_membership(progress, &clients).await?;
             startup.reform_ring_if_lost(self.session, dir, &clients).await?;

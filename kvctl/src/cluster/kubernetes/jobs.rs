@@ -181,7 +181,9 @@ impl<'a> StepExecutor<'a> {
                 let names = release.nodes.iter().cloned().collect();
                 let request =
                     BootstrapRequest { nodes: names, replicas: release.replicas, partitions: release.partitions };
-                let formed = nodes.client(pod, RING_CHANGE_TIMEOUT)?.bootstrap(&request).await;
+                let client = nodes.client(pod, RING_CHANGE_TIMEOUT)?;
+                let client = if release.await_restore { client.restoring() } else { client };
+                let formed = client.bootstrap(&request).await;
                 format!("formed cluster {}", formed.map_err(|error| retryable(&error))?.cluster)
             }
             Step::Record(ring) => {

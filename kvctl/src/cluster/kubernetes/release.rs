@@ -32,6 +32,9 @@ pub(crate) struct Release {
     /// The id of a lost cluster that an empty one may replace.
     #[serde(default)]
     pub(super) start_empty: String,
+    /// Whether a new ring serves no client until a restore has opened it.
+    #[serde(default)]
+    pub(super) await_restore: bool,
     pub(super) backups: Option<Backups>,
     /// The names in the nodes' certificate.
     pub(super) hosts: Vec<String>,

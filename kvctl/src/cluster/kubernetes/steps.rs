@@ -263,12 +263,13 @@ fn lost_data_error(release: &Release, cluster: &str) -> CommandError {
             "then restore the newest backup in {location}: kubectl -n {} create job restore --from=cronjob/{restore_job}",
             release.namespace
         ),
-        None => "this release takes no backups; then restore one of your own: kvctl restore SOURCE".to_owned(),
+        None => "this release takes no backups; then restore one of your own: kvctl restore SOURCE --finish".to_owned(),
     };
     refusal("this release had a cluster, but all of its volumes are empty".to_owned())
         .hint(format!(
             "attach the right volumes; to continue without their data, upgrade with --set-string startEmpty={cluster}"
         ))
+        .hint("for a restore, also set awaitRestore=true, which keeps clients out until it has finished")
         .hint(restore)
 }
 

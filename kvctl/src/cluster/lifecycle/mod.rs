@@ -6,6 +6,7 @@
 //! `node_settings` rolls out the settings that cluster.yaml declares.
 
 pub(super) mod certificates;
+pub(super) mod closed_start;
 pub(super) mod deadline;
 pub(super) mod down_report;
 pub(crate) mod first_use;

@@ -23,6 +23,8 @@ pub(crate) struct ClusterStartup<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) clients: &'a NodeClients,
     pub(crate) deadline: &'a UpDeadline,
+    /// Whether a new ring waits for a restore.
+    pub(crate) starts_closed: bool,
 }
 
 impl ClusterStartup<'_> {
@@ -91,7 +93,8 @@ impl ClusterStartup<'_> {
 
     async fn form_ring(&self, started: &mut [StartedNode]) -> Result<(), CommandError> {
         let task = self.progress.task("ring");
-        let formed = self.deadline.wait(started, &task).form_ring(self.topology, self.clients).await;
+        let formed =
+            self.deadline.wait(started, &task).form_ring(self.topology, self.clients, self.starts_closed).await;
         let formed = formed.inspect_err(|_| task.failed("was not formed"))?;
         task.done(&ring_line(formed.epoch, self.topology));
         Ok(())

@@ -18,6 +18,7 @@ use nix::sys::signal::Signal;
 use super::disruptions::LocalSettings;
 use super::target::{self, LocalTarget};
 use super::{data, down, lost_data, plan, report};
+use crate::cluster::lifecycle::closed_start;
 use crate::cluster::lifecycle::deadline::UpDeadline;
 use crate::cluster::lifecycle::node_settings::{self, SettingsRollout};
 use crate::cluster::lifecycle::startup::ClusterStartup;
@@ -330,6 +331,7 @@ impl LocalUpRun<'_> {
             dir.save(&saved)?;
         }
         secrets::ensure(dir, topology, saved.formed)?;
+        closed_start::record(self.session, dir)?;
         if previous_state.is_none() {
             self.progress.task("certificates, keys, tokens").done(&dir.root().display().to_string());
         }
@@ -412,7 +414,13 @@ impl LocalUpRun<'_> {
 
     fn startup<'b>(&'b self, clients: &'b NodeClients) -> ClusterStartup<'b> {
         let topology = &self.target.desired;
-        ClusterStartup { progress: &self.progress, topology, clients, deadline: &self.deadline }
+        ClusterStartup {
+            progress: &self.progress,
+            topology,
+            clients,
+            deadline: &self.deadline,
+            starts_closed: self.session.restore_command.is_some(),
+        }
     }
 
     fn task(&self, node: &TopologyNode) -> ProgressTask {

@@ -61,6 +61,10 @@ pub(crate) async fn request_ring_change(
         members::stop_draining(session, &client, node).await?;
     }
 
+    if matches!(change, NodeOperation::Add) && !accept_risk {
+        single_copy::refuse_new_node(&client.ring().await?, node)?;
+    }
+
     let mut request = RingChangeRequest { accept_risk, ..RingChangeRequest::default() };
     let success_message = match change {
         NodeOperation::Drain => {
@@ -87,12 +91,5 @@ pub(crate) async fn request_ring_change(
     };
 
     let (response, stage) = rebalance::run(session, &client, request, options).await?;
-    // The warning only supplements the change, so a failed request must not make that look failed.
-    if matches!(change, NodeOperation::Add)
-        && let Ok(ring) = client.ring().await
-        && let Some(warning) = single_copy::warning(ring.replicas, response.nodes.len().max(ring.nodes.len()))
-    {
-        session.ui.warn(warning);
-    }
     Ok((response, stage, success_message))
 }

@@ -8,7 +8,7 @@ use crate::provider::hosts::cluster_state;
 use crate::provider::node_settings;
 use crate::rolling::journal::RollJournal;
 use crate::runner::rolling::journal_file;
-use crate::state::ClusterDir;
+use crate::state::{ClusterDir, restore_note};
 
 /// The id prefix of a roll in which `cluster up` replaces instances. Using the id keeps the journal readable by earlier
 /// releases.
@@ -19,6 +19,8 @@ pub(crate) const REPLACEMENT_ID_PREFIX: &str = "replace-";
 pub(crate) struct Unfinished {
     /// The roll whose journal is on this machine, or the reason why that cannot be read.
     pub(crate) roll: Option<Result<SavedRoll, CommandError>>,
+    /// The command that finishes the last restore that this machine has begun. The ring shows whether it is unfinished.
+    pub(crate) restore_command: Option<String>,
     /// Whether `up` has begun to change the nodes.
     pub(crate) has_node_change: bool,
     /// Whether the first `up` has yet to start a node.
@@ -55,7 +57,7 @@ impl Unfinished {
         let roll = journal_file::load(dir).transpose().map(|journal| journal.map(SavedRoll::of));
         let is_local_resize = dir.load().ok().flatten().is_some_and(|saved| saved.next.is_some());
         let has_node_change = is_local_resize || cluster_state::target_spec_file(dir).exists();
-        Self { roll, has_node_change, ..Self::default() }
+        Self { roll, restore_command: restore_note::load(dir), has_node_change, ..Self::default() }
     }
 
     /// Returns the unfinished roll, unless its journal cannot be read.

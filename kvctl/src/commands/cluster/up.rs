@@ -9,7 +9,7 @@ use infra::plan::ReplacementRequest;
 use infra::topology::NodeName;
 
 use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, tool_options};
-use crate::cluster::dispatch::{self, Target};
+use crate::cluster::dispatch::Target;
 use crate::cluster::options::UpOptions;
 use crate::data::backup::rebuild;
 use crate::error::CommandError;
@@ -127,6 +127,6 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
     };
     match &up.restore_from {
         Some(source) => Box::pin(rebuild::run(session, target, &options, source, &up.identity)).await,
-        None => dispatch::up(session, target, &options).await,
+        None => Box::pin(rebuild::run_without_restore(session, target, &options)).await,
     }
 }

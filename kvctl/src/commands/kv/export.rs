@@ -5,6 +5,7 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
+use formats::import::is_ambiguous_base64;
 use kvclient::line::Line;
 use kvclient::{Form, ListQuery};
 
@@ -40,7 +41,11 @@ pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, 
         text.clear();
         for item in items {
             let line = Line::of(item).ok_or_else(|| CommandError::failed("a node listed a key without its value"))?;
-            line.write(&mut text);
+            if is_ambiguous_base64(&line.value) {
+                line.write_with_size(&mut text);
+            } else {
+                line.write(&mut text);
+            }
         }
         session.ui.bytes(&text)?;
         session.ui.stop_if_output_closed()?;

@@ -6,12 +6,15 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
+use formats::import::{ImportIntent, LeasedKeys};
+use serde::Serialize;
+
 use crate::data::bulk::import::{self, ImportOptions, ImportOutcome};
+use crate::data::bulk::preview::{self, LoadPreview};
 use crate::data::bulk::{self};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::ui::pluralize;
 
 const HELP: &str = r#"In jsonl and json, an entry is {"key":"a%20b","value":"aGVsbG8="} or {"key":"port","value_text":"8080"}.
 The key is percent-encoded, "value" is base64, and "value_text" is plain text. Optional fields, also as CSV columns:
@@ -39,7 +42,7 @@ pub struct ImportArgs {
     /// First save the values that --overwrite replaces to this new backup file
     #[arg(long, value_name = "FILE", requires = "overwrite")]
     pub undo_file: Option<PathBuf>,
-    /// Check the file, the token and the cluster's limits; store nothing
+    /// Check the file, and count the keys that would be created, kept and overwritten; store nothing
     #[arg(long)]
     pub dry_run: bool,
     /// The file's format [default: detected]
@@ -48,6 +51,15 @@ pub struct ImportArgs {
     /// Encoding of "value" [default: base64 in JSON, text in CSV and .env]
     #[arg(long, value_enum, value_name = "ENCODING")]
     pub values: Option<ValueEncodingArg>,
+    /// Treatment of keys that have a lease in etcd [default: refuse the file]
+    #[arg(long, value_enum, value_name = "ACTION")]
+    pub leased_keys: Option<LeasedKeysArg>,
+    /// Accept a truncated backup, or an export of etcd that was cut off by --limit
+    #[arg(long)]
+    pub allow_partial: bool,
+    /// Accept an empty file, or an export of etcd in which every value is empty
+    #[arg(long)]
+    pub allow_empty: bool,
     /// Add this prefix to every key
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub add_prefix: OsString,
@@ -81,6 +93,22 @@ pub enum ValueEncodingArg {
     Base64,
 }
 
+/// The actions of `--leased-keys`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum LeasedKeysArg {
+    /// Leave them out
+    Skip,
+    /// Store them without an expiry time
+    Keep,
+}
+
+#[derive(Serialize)]
+struct ImportPreviewJson {
+    keys: u64,
+    #[serde(flatten)]
+    preview: Option<LoadPreview>,
+}
+
 pub(super) async fn run(session: &Session, import: &ImportArgs) -> Result<Exit, CommandError> {
     let options = ImportOptions {
         from: import.from.clone(),
@@ -97,17 +125,25 @@ pub(super) async fn run(session: &Session, import: &ImportArgs) -> Result<Exit, 
             ValueEncodingArg::Base64 => formats::import::ValueEncoding::Base64,
         }),
         add_prefix: import.add_prefix.as_bytes().to_vec(),
+        intent: ImportIntent {
+            leased_keys: import.leased_keys.map(|action| match action {
+                LeasedKeysArg::Skip => LeasedKeys::Skip,
+                LeasedKeysArg::Keep => LeasedKeys::Keep,
+            }),
+            allows_partial: import.allow_partial,
+            allows_empty: import.allow_empty,
+        },
         overwrite: import.overwrite,
         dry_run: import.dry_run,
         undo_file: import.undo_file.clone(),
     };
 
     match import::run(session, &options).await? {
-        ImportOutcome::Checked(keys) if session.is_machine_readable() => {
-            session.ui.json(&serde_json::json!({ "keys": keys }))?;
+        ImportOutcome::Checked(keys, preview) if session.is_machine_readable() => {
+            session.ui.json(&ImportPreviewJson { keys, preview })?;
         }
-        ImportOutcome::Checked(keys) => session.ui.line(format!("would store {}", pluralize(keys, "key")))?,
-        ImportOutcome::Stored(tally) => return bulk::report_write_counts(session, &tally, import.overwrite),
+        ImportOutcome::Checked(keys, preview) => preview::print(session, keys, preview.as_ref(), "the file")?,
+        ImportOutcome::Stored(counts) => return bulk::report_counts(session, &counts, import.overwrite),
     }
     Ok(Exit::Ok)
 }

@@ -29,7 +29,7 @@ const MAX_VALUE_BYTES: u64 = 64 * 1024 * 1024;
 pub struct PutArgs {
     #[command(flatten)]
     pub key: KeyArgument,
-    /// The value; `-` reads it from standard input
+    /// The value; `-` reads it from standard input. Put `--` before a value that looks like an option
     #[arg(required_unless_present = "file", conflicts_with = "file", allow_hyphen_values = true)]
     pub value: Option<OsString>,
     /// Read the value from this file
@@ -55,9 +55,6 @@ pub struct PutArgs {
     pub dry_run: bool,
     #[command(flatten)]
     pub carried: RequestArgs,
-    /// Whether the value follows `--`, and so is no mistyped option.
-    #[arg(skip)]
-    pub(crate) is_escaped: bool,
 }
 
 #[derive(Serialize)]
@@ -98,7 +95,6 @@ impl WriteReceiptJson {
 
 pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, CommandError> {
     let key = put.key.bytes()?;
-    warn_of_mistyped_option(session, put);
     let value = read_value(put)?;
     if put.dry_run {
         session.ui.line(format!("would store {} bytes under {}", value.len(), key_text::encode(&key)))?;
@@ -127,25 +123,6 @@ pub(super) async fn run(session: &Session, put: &PutArgs) -> Result<Exit, Comman
         session.ui.note(format!("{what} {}: durable on {}", document.key, document.receipt()));
     }
     Ok(Exit::Ok)
-}
-
-/// Warns of a value that looks like an option, unless `--` escapes it. It does not prompt, because that would block a
-/// script that stores such a value from a terminal.
-fn warn_of_mistyped_option(session: &Session, put: &PutArgs) {
-    let value = put.value.as_deref().unwrap_or_default().to_string_lossy();
-    if put.is_escaped || !looks_like_option(&value) {
-        return;
-    }
-
-    let option = value.split(['=', ' ', '\n']).next().unwrap_or_default().escape_debug();
-    let usage = "use --file FILE to read a file, - to read standard input, or -- before such a value";
-    session.ui.warn(format!("warning: {option} is taken as the value, not as an option; {usage}"));
-}
-
-/// Whether a text starts with one or two hyphens and a letter. Negative numbers and PEM do not.
-fn looks_like_option(value: &str) -> bool {
-    let name = value.strip_prefix("--").or_else(|| value.strip_prefix('-'));
-    name.is_some_and(|name| name.starts_with(|first: char| first.is_ascii_alphabetic()))
 }
 
 fn read_value(put: &PutArgs) -> Result<Bytes, CommandError> {

@@ -116,7 +116,7 @@ fn format_change(event_name: &str, item: &ListItem, encoding: KeyEncoding) -> Re
 }
 
 fn preview_value(value: &[u8]) -> String {
-    let printable = std::str::from_utf8(value).ok().filter(|text| !text.chars().any(char::is_control));
+    let printable = std::str::from_utf8(value).ok().filter(|text| !text.chars().any(infra::terminal::is_unsafe_char));
     let Some(text) = printable else { return format!("({} bytes)", value.len()) };
     match text.char_indices().nth(MAX_PREVIEW_CHARS) {
         Some((end, _)) => format!("{}… ({} bytes)", &text[..end], value.len()),

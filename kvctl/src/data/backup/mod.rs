@@ -5,16 +5,16 @@
 //!
 //! `create` writes a backup to a `target`, which for files is a `part` until it is complete. `typos` refuses mistyped
 //! targets, and `replace` protects an existing file. `store` is a directory or a bucket of backups, `counts` finds
-//! their key counts, `list` shows them, and `expire` applies retention. `select` picks one for `restore`, and `preview`
-//! is its dry run. `schedule` makes the systemd timer, and `age_keys` reads age keys. The formats and the decisions are
-//! in the crate `formats`. `rebuild` creates a lost cluster again and restores into it.
+//! their key counts, `list` shows them, and `expire` applies retention. `select` picks one for `restore`.
+//! `schedule` makes the systemd timer, and `age_keys` reads age keys. The formats and the decisions are
+//! in the crate `formats`. `rebuild` creates a lost cluster again and restores into it, and `closed` then opens it.
 
 mod age_keys;
+pub(crate) mod closed;
 mod counts;
 mod create;
 mod expire;
 pub(crate) mod list;
-mod preview;
 pub(crate) mod rebuild;
 mod replace;
 pub(crate) mod restore;
@@ -25,4 +25,3 @@ mod target;
 pub(crate) mod typos;
 
 pub(crate) use create::{BackupOptions, write};
-pub(crate) use preview::RestorePreview;

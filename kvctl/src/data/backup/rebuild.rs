@@ -1,12 +1,14 @@
 //! `cluster up --restore-from`: creates a lost cluster again and loads a backup into it.
 //!
 //! The backup is chosen and verified first, so a wrong source creates nothing, and the new nodes' own first backup
-//! cannot be chosen. Existing values are kept, so the command can be repeated while clients write.
+//! cannot be chosen. A new ring is closed to clients until the load has ended. Existing values are kept, so the command
+//! can be repeated.
 
 use std::path::{Path, PathBuf};
 
 use formats::name::BackupSeries;
 
+use super::closed;
 use super::restore::{self, PreparedBackup, RestoreOptions, RestoreOutcome};
 use crate::advice::quote_path;
 use crate::cluster::dispatch::{self, Target};
@@ -15,6 +17,7 @@ use crate::data::bulk;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::state::{restore_note, secrets};
 use crate::ui::{OutputMode, pluralize};
 
 /// Verifies the backup at `source`, runs `cluster up`, and loads the backup. `identities` are private key files.
@@ -40,13 +43,16 @@ pub(crate) async fn run(
     };
     let backup = prepare_backup(&restore_session, &options, &cluster).await?;
 
-    let file = quote_path(Path::new(&backup.verified.location));
+    let file = quote_absolute(Path::new(&backup.verified.location));
     session.ui.note(format!("restores {file}: {}", backup.verified.summary()));
 
     // Without these options, a suggested `up` would leave the cluster empty.
-    let identity_flags: String = identities.iter().map(|path| [" --identity ", &quote_path(path)].concat()).collect();
+    let identity_flags: String =
+        identities.iter().map(|path| [" --identity ", &quote_absolute(path)].concat()).collect();
     let restore_flags = format!("--restore-from {file}{identity_flags}");
-    let up_result = Box::pin(dispatch::up(session, target, up)).await;
+    let command = format!("kvctl cluster up {restore_flags}");
+    let up_session = if up.dry_run { session } else { &closed::restoring_session(session, command.clone()) };
+    let up_result = Box::pin(dispatch::up(up_session, target, up)).await;
     let up_exit = up_result.map_err(|error| session.ui.caller.repeat_for_up(error, &restore_flags))?;
     if up.dry_run {
         // The restore is a pending change even if `up` has none.
@@ -55,10 +61,54 @@ pub(crate) async fn run(
 
     // `up` may have switched Ctrl-C to a graceful stop, which the restore would not notice before its first write.
     session.interruption.end_at_once();
-    let restore_exit = Box::pin(load(&restore_session, &options, backup)).await.map_err(|error| {
-        error.hint(format!("the cluster is up; to load the backup: kvctl restore {file}{identity_flags}"))
-    })?;
+    let restore_session = closed::restoring_session(&restore_session, command.clone());
+    let _tunnels = dispatch::open_tunnels(&restore_session, ApiAccess::Keys).await?;
+    let restore_exit = match Box::pin(load(&restore_session, &options, backup)).await {
+        Ok(exit) => exit,
+        Err(error) if error.exit() == Exit::Refused => {
+            return Err(
+                error.hint(format!("the cluster is up; to load the backup: kvctl restore {file}{identity_flags}"))
+            );
+        }
+        Err(error) => return Err(closed::add_advice(error, &command)),
+    };
+    restore_note::remove(&dispatch::cluster_dir(session, target)?);
     Ok(if restore_exit == Exit::Ok { up_exit } else { restore_exit })
+}
+
+/// Runs `cluster up` without a restore. If an earlier one has left the cluster closed, `--start-empty` opens it, and
+/// any other `up` fails.
+pub(crate) async fn run_without_restore(
+    session: &Session,
+    target: &Target,
+    up: &UpOptions,
+) -> Result<Exit, CommandError> {
+    let exit = Box::pin(dispatch::up(session, target, up)).await?;
+    let Ok(dir) = dispatch::cluster_dir(session, target) else { return Ok(exit) };
+    let command = restore_note::load(&dir);
+    let may_be_closed = command.is_some() || (up.start_empty && secrets::has_closed_start_mark(&dir));
+    if !may_be_closed || up.dry_run || up.repair_only {
+        return Ok(exit);
+    }
+
+    let (cluster, cluster_session) = dispatch::restore_session(session, target)?;
+    let _tunnels = dispatch::open_tunnels(&cluster_session, ApiAccess::Keys).await?;
+    if up.start_empty {
+        closed::open(&cluster_session).await?;
+    } else if let Some(command) = command
+        && closed::is_closed(&cluster_session).await
+    {
+        let message = format!("{cluster} serves no client, because its restore is unfinished");
+        return Err(closed::add_advice(CommandError::new(Exit::Partial, message), &command));
+    }
+    restore_note::remove(&dir);
+    Ok(exit)
+}
+
+/// Quotes a path or a URL for a command that may be run from another directory.
+fn quote_absolute(path: &Path) -> String {
+    let absolute = std::path::absolute(path).ok().filter(|_| path.exists());
+    quote_path(absolute.as_deref().unwrap_or(path))
 }
 
 /// Chooses and verifies the backup for the cluster that `up` will create.
@@ -78,7 +128,6 @@ async fn prepare_backup(
 /// Loads the backup into the rebuilt cluster. Refuses if the cluster still has the id in the backup's header, because
 /// its data was then never lost.
 async fn load(session: &Session, options: &RestoreOptions, backup: PreparedBackup) -> Result<Exit, CommandError> {
-    let _tunnels = dispatch::open_tunnels(session, ApiAccess::Keys).await?;
     let id = bulk::client(session)?.cluster_id().await?;
     if id.is_some() && id == backup.verified.head.id {
         return Err(CommandError::new(Exit::Refused, "the cluster still has the data from which the backup was taken")
@@ -90,6 +139,6 @@ async fn load(session: &Session, options: &RestoreOptions, backup: PreparedBacku
         // A dry run has no counts to report.
         RestoreOutcome::Checked(..) => return Ok(Exit::Ok),
     };
-    session.ui.note(format!("restored {}", pluralize(counts.done, "key")));
-    bulk::report_write_counts(session, &counts, options.overwrite)
+    session.ui.note(format!("restored {}", pluralize(counts.writes.done, "key")));
+    closed::finish(session, &counts, options.overwrite).await
 }

@@ -11,15 +11,17 @@ use std::path::PathBuf;
 use formats::backup::{self, BackupHeader, BackupReader, ChecksumLine, KeySummary};
 use formats::choice::{self, BackupCriteria};
 use formats::envelope::Identities;
-use formats::name::BackupSeries;
+use formats::locks;
+use formats::name::{BackupEntry, BackupSeries};
 use kvclient::line::Line;
+use kvnode_api::key_text;
 
 use super::age_keys;
-use super::preview::{self, RestorePreview};
 use super::select::{self, describe_backup, unusable_error};
 use super::store::{self, BackupLocation, BackupStore};
 use crate::cluster::dispatch::BackupBucket;
-use crate::data::bulk::{self, EntrySource, LoadOptions, WriteCounts, YIELD_EVERY, preflight, undo};
+use crate::data::bulk::preview::{self, LoadPreview};
+use crate::data::bulk::{self, EntrySource, LoadCounts, LoadOptions, YIELD_EVERY, preflight, undo};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -42,8 +44,8 @@ pub(crate) struct RestoreOptions {
 /// The result of a restore.
 pub(crate) enum RestoreOutcome {
     /// A dry run found the backup intact. There is no preview if the cluster is unreachable.
-    Checked(Box<VerifiedBackup>, Option<RestorePreview>),
-    Restored(WriteCounts),
+    Checked(Box<VerifiedBackup>, Option<LoadPreview>),
+    Restored(LoadCounts),
 }
 
 /// A backup that was read and verified to its end.
@@ -69,6 +71,8 @@ struct BackupSource {
     location: String,
     /// The series in the file name, if the backup was selected by name from a store.
     expected: Option<BackupSeries>,
+    /// The store from which it was selected, and the earlier backups there, newest first.
+    earlier: Option<(BackupStore, Vec<BackupEntry>)>,
 }
 
 impl BackupSource {
@@ -179,14 +183,13 @@ fn confirm_overwrite(session: &Session, cluster: &str, verified: &VerifiedBackup
     session.ui.confirm(&what, cluster)
 }
 
-/// Fails if the cluster would refuse any entry, and otherwise previews the restore. Returns `None`, after a warning, if
-/// the cluster cannot be read, because a backup can be checked without one.
+/// Fails if the cluster would refuse any entry, and otherwise previews the restore.
 async fn dry_run(
     session: &Session,
     entries: &mut dyn EntrySource,
     common_prefix: Option<&[u8]>,
     overwrite: bool,
-) -> Result<Option<RestorePreview>, CommandError> {
+) -> Result<Option<LoadPreview>, CommandError> {
     let client = preflight::dry_run_client(session, common_prefix).await.map_err(suggest_prefix)?;
     let refusals =
         preflight::check_entries(session, client.as_ref(), entries, preflight::PreflightMode::DryRun).await?;
@@ -196,13 +199,7 @@ async fn dry_run(
         return Err(error.hint("the backup is intact, and a restore would store its other keys"));
     }
 
-    let Some(client) = client else { return Ok(None) };
-    let task = session.ui.progress().task("comparison with the cluster");
-    let preview = preview::compare(client, common_prefix.unwrap_or_default(), overwrite, &task, entries).await;
-    if let Err(error) = &preview {
-        session.ui.warn(format!("warning: the backup was not compared with a cluster: {}", error.message()));
-    }
-    Ok(preview.ok())
+    Ok(preview::compare(session, client, common_prefix.unwrap_or_default(), overwrite, entries).await)
 }
 
 fn suggest_prefix(error: CommandError) -> CommandError {
@@ -229,7 +226,8 @@ async fn open(
     identities: &Identities,
     find_target: impl AsyncFnOnce() -> Option<BackupSeries>,
 ) -> Result<(BackupSource, Option<BackupSeries>), CommandError> {
-    let single_backup = |file| BackupSource { file, location: options.from.display().to_string(), expected: None };
+    let single_backup =
+        |file| BackupSource { file, location: options.from.display().to_string(), expected: None, earlier: None };
     let store = match BackupLocation::parse(&options.from)? {
         BackupLocation::Path(path) if path.is_dir() => BackupStore::Directory(path.to_owned()),
         BackupLocation::Path(_) | BackupLocation::Stream => {
@@ -253,9 +251,10 @@ async fn open(
         cluster: options.cluster.as_deref(),
         prefix: options.prefix.as_deref(),
     };
-    let entry = select::pick(session, &store, &criteria, identities).await?;
+    let (entry, earlier) = select::pick(session, &store, &criteria, identities).await?;
     let file = store.open(session, &entry.name).await?;
-    Ok((BackupSource { file, location: store.display_path(&entry.name), expected: Some(entry.series) }, target))
+    let location = store.display_path(&entry.name);
+    Ok((BackupSource { file, location, expected: Some(entry.series), earlier: Some((store, earlier)) }, target))
 }
 
 /// Downloads the object `key`. Returns `None` if the key should be tried as a directory instead.
@@ -282,11 +281,13 @@ async fn verify(
     let task = session.ui.progress().task(format!("check of {location}"));
     let mut selection = KeySummary::default();
     let mut keys_read = 0;
+    let mut has_data = false;
     let prefix = options.prefix.as_deref().unwrap_or_default();
     while let Some(line) = reader.next_key().map_err(|error| corruption_error(source, &reader, &error))? {
         let key = backup::decode_key(&line.key);
         if key.starts_with(prefix) {
             selection.add(&key);
+            has_data = has_data || locks::without_lock(line).is_some();
         }
         keys_read += 1;
         if keys_read % YIELD_EVERY == 0 {
@@ -303,18 +304,31 @@ async fn verify(
     if !reader.checker.skipped.is_empty() {
         session.ui.warn(format!("warning: unknown fields are ignored: {:?}", reader.checker.skipped));
     }
-    warn_of_missing_keys(session, options, &verified);
-    Ok(verified)
-}
-
-/// Warns if an intact backup may lack keys that the user expects.
-fn warn_of_missing_keys(session: &Session, options: &RestoreOptions, verified: &VerifiedBackup) {
     if verified.head.without_quorum {
         session.ui.warn("warning: this backup was read without a quorum; it may miss keys and hold stale values");
     }
-    if options.prefix.is_some() && verified.selection.keys == 0 {
-        session.ui.warn("warning: no key of the backup has that prefix");
+    if !prefix.is_empty() && !has_data {
+        return Err(nothing_to_restore_error(session, source, prefix, identities).await?);
     }
+    Ok(verified)
+}
+
+/// Returns the error for a backup without keys of the prefix, as one is that was taken after their deletion.
+async fn nothing_to_restore_error(
+    session: &Session,
+    source: &BackupSource,
+    prefix: &[u8],
+    identities: &Identities,
+) -> Result<CommandError, CommandError> {
+    let message = format!("{} has no key to restore with the prefix {}", source.location, key_text::encode(prefix));
+    let error = CommandError::new(Exit::Refused, message).hint("nothing was changed");
+    let Some((store, earlier)) = &source.earlier else { return Ok(error) };
+    Ok(match select::find_with_prefix(session, store, earlier, prefix, identities).await? {
+        Some(entry) => {
+            error.hint(format!("name the newest backup that has such keys: {}", store.display_path(&entry.name)))
+        }
+        None => error.hint("no earlier backup there has such keys either"),
+    })
 }
 
 /// Refuses a backup whose header contradicts its name or the flags.

@@ -157,8 +157,8 @@ fn replaced_value(unit: &UnitFile, setting: &str) -> Option<String> {
     if old == value(&unit.text) { None } else { Some(old) }
 }
 
-/// Warns if the units change an existing schedule or command. In an interactive session, the user must also confirm
-/// a changed schedule before it is written.
+/// Warns if the units change an existing schedule or command. The user must also confirm a changed schedule
+/// before it is written, because its `--keep` would delete the backups of the old one.
 fn confirm_replacement(
     session: &Session,
     job: &BackupJob,
@@ -170,7 +170,7 @@ fn confirm_replacement(
     if let Some(old) = replaced_value(&units.timer, "OnCalendar=") {
         let what = format!("{verb} the schedule {old:?} of {}.timer with {:?}", job.name, job.calendar);
         let advice = "to run both schedules, give each its own directory or S3 prefix";
-        if is_written && session.settings.interactive {
+        if is_written {
             let question = format!("This {what}, and the new --keep applies to its backups");
             session.ui.confirm(&question, &job.cluster).map_err(|error| error.hint(advice))?;
         }

@@ -3,10 +3,11 @@
 //! `formats::choice` decides. No newer backup is passed over in silence: one that cannot be read stops the restore,
 //! and those of other clusters or prefixes are mentioned. Nor is an empty or future-dated backup preferred to another.
 
-use formats::backup::{self, BackupHeader};
+use formats::backup::{self, BackupHeader, BackupReader};
 use formats::choice::{self, BackupCriteria, ChoiceError, RestoreConcern};
 use formats::drops::SharpDrop;
 use formats::envelope::{Identities, UnpackError};
+use formats::locks;
 use formats::name::BackupEntry;
 use kvnode_runtime::clock;
 
@@ -20,13 +21,13 @@ use crate::ui::{pluralize, table};
 /// Maximum number of clusters and prefixes listed in a message.
 const MAX_LISTED: usize = 20;
 
-/// Returns the backup to restore, and mentions the newest ones of other clusters and prefixes.
+/// Returns the backup to restore and those before it, newest first. Mentions the newest of other clusters and prefixes.
 pub(super) async fn pick(
     session: &Session,
     store: &BackupStore,
     wanted: &BackupCriteria<'_>,
     identities: &Identities,
-) -> Result<BackupEntry, CommandError> {
+) -> Result<(BackupEntry, Vec<BackupEntry>), CommandError> {
     let mut catalog = store.catalog(identities, |_| true).await?;
     counts::fill_missing(store, &mut catalog.entries, identities).await;
     let chosen = choice::choose(&catalog.entries, wanted);
@@ -51,7 +52,32 @@ pub(super) async fn pick(
     for other in newest.iter().filter(|other| !other.series.is_same(&entry.series)).take(MAX_LISTED) {
         session.ui.note(format!("not chosen: {}", choice_line(store, other, identities).await));
     }
-    Ok(entry.clone())
+    Ok((entry.clone(), choice::earlier_backups(&catalog.entries, entry, wanted).into_iter().cloned().collect()))
+}
+
+/// Returns the first of these backups from which a key with the prefix can be restored.
+pub(super) async fn find_with_prefix<'a>(
+    session: &Session,
+    store: &BackupStore,
+    backups: &'a [BackupEntry],
+    prefix: &[u8],
+    identities: &Identities,
+) -> Result<Option<&'a BackupEntry>, CommandError> {
+    let task = session.ui.progress().task("search in older backups");
+    for entry in backups {
+        task.waiting(&entry.name);
+        // Reading never awaits, so Ctrl-C can take effect only here.
+        tokio::task::yield_now().await;
+
+        // A backup that cannot be read has no such key to restore.
+        let file = store.open(session, &entry.name).await?;
+        let Ok(mut reader) = BackupReader::open(Box::new(file), identities) else { continue };
+        let mut lines = std::iter::from_fn(|| reader.next_with(prefix).ok().flatten());
+        if lines.any(|(_, line)| locks::without_lock(line).is_some()) {
+            return Ok(Some(entry));
+        }
+    }
+    Ok(None)
 }
 
 /// Explains why no backup was chosen, and lists the newest one of each cluster and prefix.

@@ -8,11 +8,13 @@ use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
 use formats::envelope::UnpackError;
-use formats::import::{self, ConversionReport, ConvertOptions, Error, ImportFormat, StagedEntries, ValueEncoding};
+use formats::import::{
+    self, ConversionReport, ConvertOptions, Error, ImportFormat, ImportIntent, StagedEntries, ValueEncoding,
+};
 use kvclient::line::Line;
 
-use super::load::{EntrySource, LoadOptions, load_entries, salvage_hint};
-use super::sender::WriteCounts;
+use super::load::{EntrySource, LoadCounts, LoadOptions, load_entries, salvage_hint};
+use super::preview::{self, LoadPreview};
 use super::source::{open_stream, read_error, temp_file, temp_file_error};
 use super::{preflight, undo};
 use crate::error::CommandError;
@@ -26,15 +28,16 @@ pub(crate) struct ImportOptions {
     pub(crate) format: Option<ImportFormat>,
     pub(crate) values: Option<ValueEncoding>,
     pub(crate) add_prefix: Vec<u8>,
+    pub(crate) intent: ImportIntent,
     pub(crate) overwrite: bool,
     pub(crate) dry_run: bool,
     pub(crate) undo_file: Option<PathBuf>,
 }
 
 pub(crate) enum ImportOutcome {
-    /// A dry run found this many different keys.
-    Checked(u64),
-    Stored(WriteCounts),
+    /// A dry run found this many different keys. There is no preview if the cluster is unreachable.
+    Checked(u64, Option<LoadPreview>),
+    Stored(LoadCounts),
 }
 
 /// Converts the input into a staging file, checks its entries, and stores them unless this is a dry run.
@@ -46,7 +49,9 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     }
 
     let (staging_file, report) = convert_input(session, options)?;
-    print_warnings(session, from, &report);
+    for warning in &report.warnings {
+        session.ui.warn(format!("warning: {warning}"));
+    }
 
     let staging_error = |error| temp_file_error(&error);
     let mut staged = StagedEntries::open(staging_file, &report).map_err(staging_error)?;
@@ -56,13 +61,19 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     }
     let total = report.selection.keys - duplicates;
     let prefix = report.selection.common_prefix();
+    // The entries are compared with a listing of the cluster, and an undo file is written in that order too.
+    if (options.overwrite || options.dry_run) && report.is_unsorted {
+        staged = staged.sorted(temp_file(session)?).map_err(staging_error)?;
+    }
 
     if options.dry_run {
         let client = preflight::dry_run_client(session, prefix).await?;
         let refusals =
             preflight::check_entries(session, client.as_ref(), &mut staged, preflight::PreflightMode::DryRun).await?;
         refuse_unstorable(from, &refusals)?;
-        return Ok(ImportOutcome::Checked(total));
+        let preview =
+            preview::compare(session, client, prefix.unwrap_or_default(), options.overwrite, &mut staged).await;
+        return Ok(ImportOutcome::Checked(total, preview));
     }
 
     let client = super::client(session)?;
@@ -74,10 +85,6 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
         preflight::check_entries(session, Some(&client), &mut staged, preflight::PreflightMode::RealRun).await?;
     refuse_unstorable(from, &refusals)?;
 
-    // An undo file is a backup, so its keys must be written in byte order.
-    if undo_file.is_some() && report.is_unsorted {
-        staged = staged.sorted(temp_file(session)?).map_err(staging_error)?;
-    }
     let load_options =
         LoadOptions { total, prefix: prefix.unwrap_or_default(), overwrite: options.overwrite, undo_file };
     load_entries(session, client, &mut staged, &load_options).await.map(ImportOutcome::Stored)
@@ -87,22 +94,18 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
 fn convert_input(session: &Session, options: &ImportOptions) -> Result<(File, ConversionReport), CommandError> {
     let ImportOptions { from, format, values, add_prefix, .. } = options;
     let file_name = from.file_name().unwrap_or_default().to_string_lossy();
-    let convert_options = ConvertOptions { format: *format, values: *values, file_name: &file_name, add_prefix };
+    let convert_options =
+        ConvertOptions { format: *format, values: *values, file_name: &file_name, add_prefix, intent: options.intent };
     let source = open_stream(from)?;
     let staging_file = temp_file(session)?;
     let report = import::convert(source, &convert_options, &mut BufWriter::new(&staging_file))
         .map_err(|error| import_error(from, &error))?;
     refuse_invalid(from, &report)?;
+    if let [first, others @ ..] = &report.refusals[..] {
+        let error = CommandError::new(Exit::Refused, format!("cannot import {}: {first}", from.display()));
+        return Err(others.iter().fold(error, CommandError::hint).hint("nothing was changed"));
+    }
     Ok((staging_file, report))
-}
-
-fn print_warnings(session: &Session, from: &Path, report: &ConversionReport) {
-    for warning in &report.warnings {
-        session.ui.warn(format!("warning: {warning}"));
-    }
-    if report.selection.keys == 0 {
-        session.ui.warn(format!("warning: {} has no keys; did the export fail?", from.display()));
-    }
 }
 
 impl EntrySource for StagedEntries {
@@ -153,7 +156,8 @@ fn import_error(from: &Path, error: &Error) -> CommandError {
         Error::Damaged { intact_lines, .. } => {
             let error = refused(Exit::Refused).hint("nothing was changed");
             let error = if *intact_lines > 0 { error.hint(salvage_hint(*intact_lines)) } else { error };
-            error.hint("to import it unverified, for example after an edit: grep '^{\"key\"' FILE | kvctl kv import -")
+            let unverified = "grep '^{\"key\"' FILE | kvctl kv import - --values base64";
+            error.hint(format!("to import it unverified, for example after an edit: {unverified}"))
         }
     }
 }

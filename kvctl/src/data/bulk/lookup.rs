@@ -19,8 +19,8 @@ pub(crate) struct RecordLookup {
 
 impl RecordLookup {
     /// Every key that is looked up must have this prefix.
-    pub(crate) fn new(client: Client, prefix: &[u8]) -> Self {
-        let query = ListQuery { prefix: prefix.to_vec(), form: Some(Form::Records), ..ListQuery::default() };
+    pub(crate) fn new(client: Client, prefix: &[u8], form: Form) -> Self {
+        let query = ListQuery { prefix: prefix.to_vec(), form: Some(form), ..ListQuery::default() };
         Self { pages: PageCursor::new(client, query), start: None, page: Vec::new() }
     }
 

@@ -1,5 +1,6 @@
 //! Operations on many keys: `pages` reads them, `sender` writes them in batches, `load` stores the keys of a restore
-//! or of an `import`, and `source` opens their input. `preflight` finds what a cluster would refuse, `lookup` reads
+//! or of an `import`, `planner` decides on each of them, `preview` is their dry run, and `source` opens their input.
+//! `preflight` finds what a cluster would refuse, `lookup` reads
 //! the current values of given keys, and `undo` saves them before they are replaced. `part_file` is a backup or undo
 //! file while it is written, and `extension` reads its format from its name.
 //!
@@ -12,15 +13,15 @@ mod load;
 mod lookup;
 mod pages;
 pub(crate) mod part_file;
+mod planner;
 pub(crate) mod preflight;
+pub(crate) mod preview;
 mod sender;
 mod source;
 pub(crate) mod undo;
 
-pub(crate) use load::{
-    EntrySource, LoadOptions, YIELD_EVERY, has_expired, load_entries, report_write_counts, salvage_hint,
-};
-pub(crate) use lookup::RecordLookup;
+pub(crate) use load::{EntrySource, LoadCounts, LoadOptions, YIELD_EVERY, load_entries, report_counts, salvage_hint};
+use lookup::RecordLookup;
 pub(crate) use pages::PageCursor;
 pub(crate) use sender::{BatchSender, WriteCounts};
 pub(crate) use source::{open_seekable, temp_file};

@@ -10,7 +10,8 @@ use kvnode_api::put;
 use kvnode_api::types::{BatchOperation, BatchRequest};
 use kvnode_runtime::clock;
 
-use super::load::{EntrySource, YIELD_EVERY, has_expired};
+use super::load::{EntrySource, YIELD_EVERY};
+use super::planner::has_expired;
 use super::{REQUEST_TIMEOUT, RETRY_TIMEOUT, RetryState, is_retryable};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -182,7 +183,7 @@ async fn accepts_size(client: &Client, key: &str, size: usize) -> Result<bool, C
 
     let mut attempts = RetryState::begin(client.clone(), RETRY_TIMEOUT);
     loop {
-        match attempts.client.batch(&request, options).await {
+        match attempts.client.batch_results(&request, options).await {
             Ok(response) => return Ok(response.results.iter().all(|result| result.status != 413)),
             Err(error) => {
                 let may_retry = is_retryable(&error) && attempts.back_off().await;

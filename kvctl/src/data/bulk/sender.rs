@@ -18,7 +18,7 @@ use crate::exit_code::Exit;
 /// Maximum number of batches in flight, enough to keep all nodes busy despite network latency.
 const MAX_IN_FLIGHT: usize = 8;
 /// Maximum number of refused operations listed by key. The others are only counted.
-const MAX_LISTED_KEYS: usize = 5;
+pub(super) const MAX_LISTED_KEYS: usize = 5;
 /// Bytes of an operation besides its key, value and media type: field names, ETag, expiry time, idempotency key.
 const OPERATION_OVERHEAD_BYTES: usize = 350;
 
@@ -198,7 +198,7 @@ impl WriteCounts {
         retry_reason
     }
 
-    fn add(&mut self, other: Self) {
+    pub(super) fn add(&mut self, other: Self) {
         self.done += other.done;
         self.kept += other.kept;
         self.kept_keys.extend(other.kept_keys);

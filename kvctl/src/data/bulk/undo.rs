@@ -176,12 +176,12 @@ pub(crate) fn add_not_saved_hint(error: CommandError) -> CommandError {
 }
 
 /// Prints how to undo the writes, or adds that to their error. `flags` are those that `restore` needs.
-pub(crate) fn add_restore_advice(
+pub(crate) fn add_restore_advice<T>(
     session: &Session,
     path: &Path,
     flags: &str,
-    result: Result<WriteCounts, CommandError>,
-) -> Result<WriteCounts, CommandError> {
+    result: Result<T, CommandError>,
+) -> Result<T, CommandError> {
     let advice = format!("to bring the old values back: kvctl restore {}{flags}", quote_path(path));
     let tally =
         result.map_err(|error| error.hint("keep this undo file, and give the next run a new one").hint(&advice))?;

@@ -179,11 +179,19 @@ struct LeftoverWait {
     is_announced: bool,
     terminated_at: Option<Instant>,
     has_sent_sigkill: bool,
+    has_stopped_any: bool,
 }
 
 impl LeftoverWait {
     fn new(began: Instant) -> Self {
-        Self { began, next_check: began, is_announced: false, terminated_at: None, has_sent_sigkill: false }
+        Self {
+            began,
+            next_check: began,
+            is_announced: false,
+            terminated_at: None,
+            has_sent_sigkill: false,
+            has_stopped_any: false,
+        }
     }
 
     /// Reports which processes the lock is held for, once the wait has lasted [`LEFTOVER_NOTE_DELAY`].
@@ -212,6 +220,7 @@ impl LeftoverWait {
             }
             None => {
                 self.terminated_at = Some(now);
+                self.has_stopped_any = true;
                 processes::signal_all(overdue, Signal::SIGTERM);
                 let text = format!("stopping what the command left running: {}", processes::describe(overdue));
                 report(reports, &GuardReport::Warning(text));
@@ -253,7 +262,9 @@ impl GuardedJob {
             let wait = leftover_wait.get_or_insert_with(|| LeftoverWait::new(clock::monotonic_now()));
             let keeps_waiting = has_children && self.lease.is_some() && self.stop_or_await_leftovers(wait, reports);
             if !keeps_waiting {
-                return JobOutcome::Exited(exit_code);
+                // The command's own failure says more than that its work is incomplete.
+                let is_cut_short = exit_code == 0 && wait.has_stopped_any;
+                return if is_cut_short { JobOutcome::CutShort } else { JobOutcome::Exited(exit_code) };
             }
         }
     }

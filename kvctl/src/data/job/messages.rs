@@ -84,6 +84,8 @@ pub(super) enum GuardReport {
 pub(crate) enum JobOutcome {
     /// The command's exit code, as a shell reports it.
     Exited(u8),
+    /// The command succeeded, but processes that it left running had to be stopped.
+    CutShort,
     NotStarted {
         exit_code: u8,
         reason: String,

@@ -129,7 +129,9 @@ fn report_outcome(session: &Session, outcome: JobOutcome, event_name: &str, key:
             Ok(false)
         }
         JobOutcome::NotStarted { reason, .. } => Err(CommandError::failed(format!("cannot run /bin/sh: {reason}"))),
-        JobOutcome::Stopped => Err(CommandError::failed("the command was stopped").hint("start the watch again")),
+        JobOutcome::Stopped | JobOutcome::CutShort => {
+            Err(CommandError::failed("the command was stopped").hint("start the watch again"))
+        }
         JobOutcome::Survived(survivors) => Err(CommandError::failed(format!("cannot stop the command: {survivors}"))
             .hint("stop these processes, then start the watch again")),
     }

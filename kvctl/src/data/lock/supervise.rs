@@ -71,7 +71,7 @@ pub(super) async fn supervise(
     };
 
     match outcome {
-        JobOutcome::Exited(_) if is_lost => Ok((JobOutcome::Stopped, job)),
+        JobOutcome::Exited(_) | JobOutcome::CutShort if is_lost => Ok((JobOutcome::Stopped, job)),
         _ => Ok((outcome, job)),
     }
 }
@@ -87,6 +87,10 @@ pub(super) fn report_outcome(
         |result: &str| CommandError::new(Exit::Partial, format!("the lock was lost or could not be renewed, {result}"));
     match outcome {
         JobOutcome::Exited(code) => Ok(code),
+        JobOutcome::CutShort => {
+            Err(CommandError::new(Exit::Partial, "the command succeeded, but its background work had to be stopped")
+                .hint("end the script with `wait`, stop its helpers yourself, or start a daemon with `setsid`"))
+        }
         JobOutcome::NotStarted { exit_code, reason } => {
             session.ui.warn(format!("cannot run {:?}: {reason}", command.program));
             Ok(exit_code)

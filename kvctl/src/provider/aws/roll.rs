@@ -430,6 +430,10 @@ impl RollDriver for AwsRollDriver {
         lease::acquire(lease, duration, async |request| self.request_lease(self.instances.keys(), request).await).await
     }
 
+    async fn check_lease(&self) -> Result<(), LeaseRefused> {
+        lease::check(async |request| self.request_lease(self.instances.keys(), request).await).await
+    }
+
     async fn release(&self, lease: &OperatorLease) {
         self.request_lease(self.instances.keys(), lease.request(0)).await;
     }

@@ -332,6 +332,10 @@ impl RollDriver for HostsRollDriver {
         self.lease_guard.take(&self.dir, &self.nodes, lease, duration).await
     }
 
+    async fn check_lease(&self) -> Result<(), LeaseRefused> {
+        self.nodes.check_lease().await
+    }
+
     async fn release(&self, lease: &OperatorLease) {
         self.lease_guard.release(&self.nodes, lease).await;
     }

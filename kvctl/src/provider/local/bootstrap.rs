@@ -263,6 +263,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
         &mut self,
         topology: &Topology,
         clients: &NodeClients,
+        is_closed: bool,
     ) -> Result<BootstrapResponse, Error> {
         let spec = topology.draft();
         let names = topology.nodes().iter().map(|node| node.name.to_string()).collect();
@@ -271,6 +272,7 @@ impl<W: WaitProgress> BootstrapWait<'_, W> {
         let answer = self
             .until(async || {
                 let Some((_, client)) = clients.all().next() else { return Err("there is no node".to_owned()) };
+                let client = if is_closed { &client.restoring() } else { client };
                 match client.bootstrap(&request).await {
                     Err(error) if !is_permanent_rejection(&error) => {
                         Err(format!("the ring is not formed yet: {error}"))

@@ -393,6 +393,10 @@ impl RollDriver for LocalRollDriver {
         self.lease_guard.take(&self.dir, &self.nodes, lease, duration).await
     }
 
+    async fn check_lease(&self) -> Result<(), LeaseRefused> {
+        self.nodes.check_lease().await
+    }
+
     async fn release(&self, lease: &OperatorLease) {
         if self.lease_guard.is_held() {
             artifacts::remove_unused(&self.dir, &self.in_use());

@@ -64,13 +64,18 @@ impl SocketRow {
     fn blocks(&self, address: SocketAddrV4) -> bool {
         self.address.port() == address.port() && matches_any(self.address.ip(), &BTreeSet::from([*address.ip()]))
     }
+
+    fn with_owner(&self, holders: &BTreeMap<u64, u32>) -> BoundSocket {
+        let process = holders.get(&self.inode).map(|pid| (*pid, process::short_name(*pid)));
+        BoundSocket { address: self.address, udp: self.udp, process }
+    }
 }
 
 /// The socket that keeps others from binding `address`. Tables that cannot be read are skipped.
 pub(super) fn find_conflicting_socket(address: SocketAddrV4, udp: bool) -> Option<BoundSocket> {
     let mut tables = TABLES.iter().filter(|table| table.udp == udp);
     let row = tables.find_map(|table| table.read_rows().ok()?.into_iter().find(|row| row.blocks(address)))?;
-    resolve_socket_owners(vec![row]).pop()
+    Some(row.with_owner(&pids_by_inode(&BTreeSet::from([row.inode]))))
 }
 
 /// All sockets bound to one of the addresses, or to all addresses.
@@ -78,6 +83,18 @@ pub(super) fn find_conflicting_socket(address: SocketAddrV4, udp: bool) -> Optio
 /// # Errors
 /// A table cannot be read.
 pub(crate) fn list_bound_sockets(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<Vec<BoundSocket>> {
+    let mut rows = read_tables(addresses)?;
+    let holders = pids_by_inode(&rows.iter().map(|row| row.inode).collect());
+
+    // A socket that was closed before its process was inspected would look like another user's.
+    if rows.iter().any(|row| !holders.contains_key(&row.inode)) {
+        let still_bound = read_tables(addresses)?;
+        rows.retain(|row| holders.contains_key(&row.inode) || still_bound.contains(row));
+    }
+    Ok(rows.iter().map(|row| row.with_owner(&holders)).collect())
+}
+
+fn read_tables(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<Vec<SocketRow>> {
     let mut rows = Vec::new();
     for table in TABLES {
         match table.read_rows() {
@@ -86,16 +103,7 @@ pub(crate) fn list_bound_sockets(addresses: &BTreeSet<Ipv4Addr>) -> io::Result<V
             Err(error) => return Err(io::Error::new(error.kind(), format!("{}: {error}", table.path))),
         }
     }
-    Ok(resolve_socket_owners(rows))
-}
-
-fn resolve_socket_owners(rows: Vec<SocketRow>) -> Vec<BoundSocket> {
-    let holders = pids_by_inode(&rows.iter().map(|row| row.inode).collect());
-    let socket = |row: SocketRow| {
-        let pid = holders.get(&row.inode).copied();
-        BoundSocket { address: row.address, udp: row.udp, process: pid.map(|pid| (pid, process::short_name(pid))) }
-    };
-    rows.into_iter().map(socket).collect()
+    Ok(rows)
 }
 
 fn matches_any(ip: IpAddr, addresses: &BTreeSet<Ipv4Addr>) -> bool {
@@ -162,6 +170,22 @@ mod tests {
         assert!(
             list_bound_sockets(&BTreeSet::new()).expect("Linux").iter().all(|one| one.address.ip().is_unspecified())
         );
+    }
+
+    #[test]
+    fn short_lived_socket_is_not_taken_for_another_users() {
+        let ip = Ipv4Addr::new(127, 77, 0, 1);
+        std::thread::scope(|scope| {
+            let lister = scope.spawn(|| {
+                let found = (0..10).flat_map(|_| list_bound_sockets(&BTreeSet::from([ip])).expect("Linux"));
+                found.filter(|socket| socket.address.ip() == ip && socket.process.is_none()).count()
+            });
+            while !lister.is_finished() {
+                let _bound = UdpSocket::bind((ip, 0)).expect("bound");
+                std::thread::yield_now();
+            }
+            assert_eq!(lister.join().expect("no panic"), 0);
+        });
     }
 
     #[test]

@@ -143,6 +143,7 @@ fn final_holder_indexes(
 /// Builds an epoch for the planner. Fields that a forecast does not need are placeholders that pass validation.
 fn build_stable_epoch(nodes: Vec<RingNode>, table: AssignmentTable, partition_count: u32) -> Result<RingEpoch, String> {
     let draft = UncheckedEpoch {
+        is_closed: false,
         cluster: ClusterId::from_bits(0),
         // Any epoch except the first, which has no parent.
         number: EpochNumber(2),

@@ -51,6 +51,13 @@ pub(crate) async fn acquire(
     acquire_or_renew(duration, async |seconds| request_and_replace_leftovers(lease, seconds, &send).await).await
 }
 
+/// Finds out whether the lease would be granted. A node answers a release under an unused id with the holder, and
+/// grants nothing that could make another operator's request fail.
+pub(crate) async fn check(send: impl AsyncFn(LeaseRequest) -> Vec<(NodeName, LeaseVote)>) -> Result<(), LeaseRefused> {
+    let unused = OperatorLease { id: "check".to_owned(), holder: "a waiting command".to_owned() };
+    count_votes(&send(unused.request(0)).await)
+}
+
 /// Acquires or renews the lease. `request` requests it from every node for the given seconds; 0 releases it.
 ///
 /// If another operator holds it, partial grants are released at once. If too few nodes respond they are kept, because

@@ -132,11 +132,8 @@ impl ClusterNodes {
         }
     }
 
-    /// Finds out whether the lease would be granted. A node answers a release under an unused id with the holder, and
-    /// grants nothing that could make another operator's request fail.
     pub(crate) async fn check_lease(&self) -> Result<(), LeaseRefused> {
-        let unused = OperatorLease { id: "check".to_owned(), holder: "a waiting command".to_owned() };
-        lease::count_votes(&self.request_lease(unused.request(0)).await)
+        lease::check(async |request| self.request_lease(request).await).await
     }
 
     async fn request_lease(&self, request: LeaseRequest) -> Vec<(NodeName, LeaseVote)> {

@@ -34,6 +34,10 @@ pub enum QuorumProbeError {
 /// # Errors
 /// The first [`QuorumProbeError`].
 pub(crate) async fn write_and_read(nodes: &[(&NodeName, &Client)]) -> Result<(), QuorumProbeError> {
+    // The nodes of a cluster that is closed for its restore are checked too.
+    let clients: Vec<_> = nodes.iter().map(|(_, client)| client.restoring()).collect();
+    let nodes: Vec<_> = nodes.iter().map(|(name, _)| *name).zip(&clients).collect();
+
     let written = try_join_all(nodes.iter().map(|(name, client)| write(name, client))).await?;
     let reads = nodes.iter().flat_map(|reader| written.iter().map(move |written| read(reader, written)));
     let outcome = try_join_all(reads).await.map(drop);

@@ -221,6 +221,9 @@ impl<D: RollDriver> Roll<'_, D> {
         };
         if options.dry_run {
             reasons.splice(..0, options.obstacle.clone().map(|why| UnsafeReason::Rejected { why }));
+            if reasons.is_empty() && !batches.is_empty() {
+                reasons.extend(self.lease_obstacle().await);
+            }
             let unfinished_roll = self.unfinished_roll.clone();
             let preview = output::RollPreview { batches, reasons, change: review, unfinished_roll };
             return output::print_preview(session, observation, &journal, options.purpose, preview);
@@ -242,6 +245,15 @@ impl<D: RollDriver> Roll<'_, D> {
         self.confirm()?;
         let machine = RollMachine::new(journal, limits).with_goal(options.purpose.goal());
         self.execute(machine, observation, review.as_ref()).await
+    }
+
+    /// Returns why the real run would not get its lease.
+    async fn lease_obstacle(&self) -> Option<UnsafeReason> {
+        let refused = self.driver.check_lease().await.err().filter(|_| self.options.purpose.goal().is_disruptive())?;
+        // The real run takes over the lease that an unfinished roll has left.
+        let is_held = refused.has_other_holder();
+        let may_be_own = is_held && self.unfinished_roll.is_some();
+        (!may_be_own).then(|| UnsafeReason::NoLease { why: refused.to_string(), is_held })
     }
 
     /// Runs the machine to its end, and reports the result.

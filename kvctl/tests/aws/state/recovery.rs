@@ -115,13 +115,32 @@ fn lost_cluster_is_rebuilt_with_its_tokens_and_ca() {
     bed.delete_state();
     cluster.kvctl(&format!("{restore} --dry-run"), 10);
     assert!(bed.proxy.changes().is_empty());
-    cluster.kvctl(&restore, 0);
+    assert!(cluster.kvctl(&restore, 0).stderr.contains("the cluster is open to clients"));
     cluster.assert_converged("a1 b1 c1");
     cluster.kvctl("kv put key1 newer", 0);
     serde_json::from_str::<serde_json::Value>(&cluster.kvctl(&format!("{restore} -o json"), 0).stdout)
         .expect("one report");
     let get = "kv get key1 --endpoint https://10.0.0.11:8080 --ca-file ca.pem --token-file app --state-dir client";
     assert_eq!(cluster.kvctl(get, 0).stdout.trim(), "newer");
+}
+
+#[test]
+#[ignore = "deep: aws"]
+fn new_instances_of_a_lost_cluster_form_a_closed_ring_from_its_kept_parameters() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    let cluster = RunningAwsCluster::start(&bed);
+    cluster.kvctl("backup saved/", 0);
+
+    // The mark stays after the restore, so an empty start must open its ring too.
+    for choice in ["--restore-from saved/", "--start-empty"] {
+        cluster.kvctl("cluster down --yes", 0);
+        let kept = bed.inventory();
+        for node in ["a1", "b1", "c1"] {
+            bed.client().ec2("DeleteVolume", &[("VolumeId", kept.id(&format!("kvstore-dev-vol-{node}")))]).xml();
+        }
+        assert!(cluster.kvctl(&format!("{UP} {choice}"), 0).stderr.contains("the cluster is open to clients"));
+        assert_eq!(cluster.kvctl("kv list", 0).stdout.contains("key1"), choice != "--start-empty");
+    }
 }
 
 /// Follows the runbook for a lost machine, then rotates the CA with one step on each of two machines.

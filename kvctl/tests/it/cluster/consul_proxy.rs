@@ -76,6 +76,56 @@ fn check_locks(writer: &ConsulClient) {
     assert_eq!(writer.send("GET /v1/kv/app/?keys", "").body, r#"["app/level","app/lock"]"#);
 }
 
+/// Returns the proxy and its address.
+fn start_proxy(local: &LocalTestCluster) -> (BackgroundKvctl, String) {
+    let mut command = local.command("consul-proxy --port 0 --sessions app/sessions/");
+    let proxy = BackgroundKvctl::spawn(&mut command, local.path("proxy.log"), TIMEOUT);
+    eventually("the proxy listens", || proxy.output().contains("CONSUL_HTTP_TOKEN"));
+    let output = proxy.output();
+    let address = output.lines().next().and_then(|line| line.strip_prefix("export CONSUL_HTTP_ADDR=")).expect("first");
+    (proxy, address.to_owned())
+}
+
+#[test]
+fn restore_and_import_move_no_lock() {
+    let local = LocalTestCluster::started();
+    let (_proxy, address) = start_proxy(&local);
+    let consul = ConsulClient { address, token: local.credentials().2 };
+    let put = |target: String, value| assert_eq!(consul.send(&format!("PUT /v1/kv/app/{target}"), value).body, "true");
+    let entry =
+        |key| serde_json::from_str::<Value>(&consul.send(&format!("GET /v1/kv/app/{key}"), "").body).expect(key);
+
+    let [former, present] = [(); 2].map(|()| consul.create_session());
+    let deleting = consul.send("PUT /v1/session/create", r#"{"TTL": "60s", "Behavior": "delete"}"#).body;
+    let deleting = serde_json::from_str::<Value>(&deleting).expect("JSON")["ID"].as_str().expect("an id").to_owned();
+    for (key, session) in [("taken", &former), ("released", &former), ("member", &deleting)] {
+        put(format!("{key}?acquire={session}&flags=7"), "old");
+    }
+    local.succeeds("-q backup saved.jsonl");
+    std::fs::write(local.path("export"), local.succeeds("kv export")).expect("written");
+
+    for key in ["taken", "released"] {
+        put(format!("{key}?release={former}"), "new");
+    }
+    put(format!("taken?acquire={present}"), "new");
+    consul.send(&format!("PUT /v1/session/destroy/{former}"), "");
+    consul.send("DELETE /v1/kv/app/member", "");
+
+    for load in ["restore saved.jsonl", "kv import export"] {
+        local.succeeds(load);
+        let forecast = local.json(0, &format!("{load} --overwrite --dry-run"));
+        let counts = local.json(14, &format!("{load} --overwrite --yes"));
+        assert_eq!([&forecast["overwritten"], &forecast["locked"], &forecast["omitted"]], [1, 1, 4], "{forecast}");
+        assert_eq!([&counts["stored"], &counts["locked"], &counts["omitted"]], [1, 1, 4], "{counts}");
+
+        let [taken, released] = ["taken", "released"].map(|key| entry(key)[0].clone());
+        assert!(taken["Session"] == *present && taken["Value"] == "bmV3", "{taken}");
+        assert!(released["Session"].is_null() && released["Value"] == "b2xk" && released["Flags"] == 7, "{released}");
+        assert_eq!(consul.send("GET /v1/kv/app/member", "").status, 404);
+        assert_eq!(consul.send(&format!("PUT /v1/session/renew/{former}"), "").status, 404);
+    }
+}
+
 #[test]
 fn consul_proxy_serves_native_keys_with_the_token_of_each_request() {
     let local = LocalTestCluster::started();
@@ -83,12 +133,8 @@ fn consul_proxy_serves_native_keys_with_the_token_of_each_request() {
         .map(|token| local.succeeds(&format!("-q token create {token} --prefix app/")).trim().to_owned());
     local.succeeds("cluster down");
 
-    let mut command = local.command("consul-proxy --port 0 --sessions app/sessions/");
-    let mut proxy = BackgroundKvctl::spawn(&mut command, local.path("proxy.log"), TIMEOUT);
-    eventually("the proxy listens", || proxy.output().contains("CONSUL_HTTP_TOKEN"));
-    let output = proxy.output();
-    let address = output.lines().next().and_then(|line| line.strip_prefix("export CONSUL_HTTP_ADDR=")).expect("first");
-    let client = |token: &str| ConsulClient { address: address.to_owned(), token: token.to_owned() };
+    let (mut proxy, address) = start_proxy(&local);
+    let client = |token: &str| ConsulClient { address: address.clone(), token: token.to_owned() };
     let [writer, reader] = tokens.each_ref().map(|token| client(token));
 
     assert_eq!(writer.send("GET /v1/kv/app/level", "").status, 500);

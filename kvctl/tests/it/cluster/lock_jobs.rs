@@ -199,6 +199,10 @@ fn a_finished_job_releases_the_lock_whatever_it_leaves_behind() {
     assert_eq!(GroupLeader::without_terminal(&local, "l", &program).wait().code(), Some(3));
     assert!(!await_lines(&local, "pids", 2).iter().any(|pid| is_running(pid)));
 
+    let script = "(sleep 60; touch done) &";
+    let program = [KVCTL, "lock", "cut", "--linger=1s", "--", "bash", "-c", script];
+    assert_eq!(GroupLeader::without_terminal(&local, "cut", &program).wait().code(), Some(14));
+
     for (name, mut holder) in deployments {
         local.succeeds(&format!("lock {name} --wait 45s -- /bin/true"));
         assert_eq!(holder.wait().code(), Some(3));

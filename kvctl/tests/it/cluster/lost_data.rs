@@ -52,6 +52,43 @@ fn lost_stores_are_restored_or_replaced_only_on_request() {
 }
 
 #[test]
+fn restored_cluster_serves_no_client_until_its_restore_is_finished_or_abandoned() {
+    let local = LocalTestCluster::started();
+    local.succeeds("kv put greeting hello");
+    local.succeeds(&format!("kv put large {}", "x".repeat(3000)));
+    local.succeeds("-q backup saved/");
+    let with_value_limit = |limit: &str| {
+        std::fs::write(local.path("limit.yaml"), format!("node_settings: {{max-value-size: {limit}}}\n"))
+            .expect("written");
+        "cluster up -f limit.yaml --yes"
+    };
+
+    for is_abandoned in [false, true] {
+        // The restore stops early, because the new cluster refuses the large value.
+        local.succeeds(with_value_limit("2KiB"));
+        local.succeeds("cluster down");
+        delete_stores(&local);
+        assert!(local.exits(1, "cluster up --restore-from saved/").contains("--abandon"));
+
+        local.kill(local.pids().values());
+        assert!(local.exits(14, with_value_limit("1MiB")).contains("its restore is unfinished"));
+        for line in ["kv get greeting", "kv put greeting new", "kv list", "restore saved/", "backup other/"] {
+            let run = local.run(line);
+            assert!(run.exit != 0 && run.stderr.contains("being restored"), "{line}: {}", run.stderr);
+        }
+
+        let status = local.json(10, "cluster status");
+        let condition = &status["conditions"][0];
+        assert_eq!(condition["topic"], "restore_unfinished", "{status}");
+        let finish = condition["advice"]["commands"][0].as_str().expect("a command");
+        local.succeeds(if is_abandoned { "restore --abandon --yes" } else { finish.trim_start_matches("kvctl ") });
+        assert_eq!(local.succeeds("kv list"), if is_abandoned { "greeting\n" } else { "greeting\nlarge\n" });
+        local.succeeds("cluster up");
+        local.succeeds("cluster status");
+    }
+}
+
+#[test]
 fn fencing_tokens_keep_rising_in_a_restored_cluster() {
     let local = LocalTestCluster::started();
     let take_lock = || local.succeeds("lock job -- printenv KVCTL_FENCING_TOKEN");

@@ -90,9 +90,29 @@ fn single_replica_is_a_warning_and_needs_consent_to_an_outage() {
 
     local.exits(0, "cluster up --zones a,b --yes");
     assert_eq!(running_values(&local, "hint-age"), ["2h"; 2], "a new node gets the settings");
-    for command in ["cluster status", "doctor", "node add b1"] {
+    local.exits(0, "node decommission b1 --accept-risk --yes");
+    for command in ["node add b1 --dry-run", "node add b1"] {
+        let refusal = local.exits(13, command);
+        assert!(refusal.contains("--restore-from") && refusal.contains("--accept-risk"), "{command}: {refusal}");
+    }
+    local.exits(0, "node add b1 --accept-risk");
+    for command in ["cluster status", "doctor"] {
         let reported = local.exits(0, command);
         assert!(reported.contains("single replica") && reported.contains("--restore-from"), "{command}: {reported}");
+    }
+}
+
+#[test]
+fn dry_run_of_a_roll_is_refused_if_the_roll_would_get_no_lease() {
+    let local = LocalTestCluster::new();
+    local.succeeds(&format!("{} --zones a,b,c,d", local.first_up()));
+    let pids = local.pids();
+    local.kill([&pids["c1"], &pids["d1"]]);
+    fs::write(local.path("new.toml"), "hint-age = \"3h\"\n").expect("written");
+
+    let roll = format!("rolling-restart --node c1 --node d1 --config {}", local.path("new.toml").display());
+    for line in [format!("{roll} --dry-run"), roll] {
+        assert!(local.exits(13, &line).contains("too few nodes granted the maintenance lease"), "{line}");
     }
 }
 

@@ -72,15 +72,44 @@ fn wait_for_output(child: Child, succeeds: bool) -> String {
 
 #[test]
 fn state_lock_serializes_applies_while_a_node_is_killed() {
+    with_each_binary(check_state_locking);
+}
+
+#[test]
+fn settings_of_other_servers_work_or_fail_before_anything_is_created() {
+    with_each_binary(check_settings_of_other_servers);
+}
+
+fn with_each_binary(check: fn(&Path)) {
     for name in ["terraform", "tofu"] {
         match find_binary(name) {
-            Some(binary) => check_state_locking(&binary),
+            Some(binary) => check(&binary),
             None if name == "tofu" => testkit::skip_optional("the state backend with OpenTofu, which is optional"),
             None => {
                 testkit::skip("the state backend with Terraform: terraform is missing");
             }
         }
     }
+}
+
+fn check_settings_of_other_servers(binary: &Path) {
+    let local = LocalTestCluster::started();
+    let workspace = Workspace { local: &local, binary, node: 0 };
+    workspace.run("init", true);
+    std::fs::write(local.path("go"), "").expect("written");
+    let apply_with = |name, value: &str, succeeds| {
+        let mut apply = workspace.command("apply -no-color -auto-approve -var run=first");
+        wait_for_output(apply.env(name, value).spawn().expect("it starts"), succeeds)
+    };
+
+    let lock_address = format!("{}/v1/terraform/shop/prod/lock", local.credentials().0[0]);
+    for (name, value) in [("TF_HTTP_LOCK_ADDRESS", &*lock_address), ("TF_HTTP_LOCK_METHOD", "POST")] {
+        let refusal = apply_with(name, value, false);
+        assert!(refusal.contains("acquiring the state lock") && refusal.contains("400"), "{refusal}");
+        assert!(!local.path("first.began").exists(), "{name}");
+    }
+    apply_with("TF_HTTP_UPDATE_METHOD", "PUT", true);
+    assert_eq!(workspace.run("state list", true).lines().count(), 1);
 }
 
 fn check_state_locking(binary: &Path) {
@@ -129,6 +158,41 @@ fn recover_deleted_state(local: &LocalTestCluster, workspace: &Workspace<'_>) {
     std::fs::write(local.path("old.tfstate"), first.expect("the first run's state")).expect("written");
     workspace.run("state push -force ../old.tfstate", true);
     assert_eq!(workspace.run("state list", true), "terraform_data.step[\"first\"]\n");
+}
+
+#[test]
+fn restore_brings_back_a_deleted_state_and_moves_no_lock() {
+    let local = LocalTestCluster::started();
+    let token = local.credentials().2;
+    let send = |line: &str, body: &str| request(&local, &token, line, body.as_bytes());
+    let lock_and_state = || {
+        let lock = local.json(0, "tfstate list")[0]["lock"]["id"].as_str().map(str::to_owned);
+        (lock, local.run("tfstate show shop").stdout.contains("saved"))
+    };
+    send("LOCK shop", r#"{"ID":"former"}"#);
+    send("POST shop?ID=former", r#"{"serial":1,"lineage":"saved"}"#);
+    local.succeeds("-q backup saved/");
+    local.succeeds("kv delete --prefix terraform/ --yes");
+
+    // A plan on the deleted state leaves a key without a state, and the next backup has that.
+    send("LOCK shop", r#"{"ID":"plan"}"#);
+    assert!(local.exits(14, "restore saved/").contains("terraform/shop"));
+    assert_eq!(lock_and_state(), (Some("plan".to_owned()), false));
+    send("UNLOCK shop", r#"{"ID":"plan"}"#);
+    local.succeeds("-q backup saved/");
+
+    let refusal = local.exits(13, "restore saved/ --prefix terraform/");
+    let older = refusal.lines().find_map(|line| line.split_once("has such keys: ")).expect("a backup").1;
+    local.succeeds(&format!("restore {older} --prefix terraform/"));
+    assert_eq!(lock_and_state(), (None, true));
+    assert!(local.exits(13, "restore saved/ --prefix other/").contains("no earlier backup"));
+
+    send("LOCK shop", r#"{"ID":"apply"}"#);
+    local.succeeds(&format!("restore {older}"));
+    for undo in ["", " --undo-file undo.jsonl"] {
+        local.exits(14, &format!("restore {older} --overwrite --yes{undo}"));
+        assert_eq!(lock_and_state(), (Some("apply".to_owned()), true));
+    }
 }
 
 /// Sends `METHOD NAME` to the backend of the first node, which must accept it.

@@ -8,12 +8,13 @@ use super::health::on_a_terminal;
 use super::local::LocalTestCluster;
 
 #[test]
-fn a_value_that_looks_like_an_option_is_stored_with_a_warning() {
+fn mistyped_option_is_never_stored() {
     let local = LocalTestCluster::started();
-    for (arguments, warns) in
-        [("--from-file=x.json", true), ("-f", true), ("-5", false), ("-----BEGIN", false), ("-- --verbose", false)]
-    {
-        assert_eq!(local.exits(0, &format!("-q kv put key {arguments}")).contains("warning: "), warns, "{arguments}");
+    assert!(local.exits(2, "kv put key --from-file=x.json").contains("--"));
+    local.exits(1, "kv get key");
+
+    for arguments in ["-f", "-5", "-----BEGIN", "-- --verbose"] {
+        assert_eq!(local.exits(0, &format!("-q kv put key {arguments}")), "", "{arguments}");
         assert_eq!(local.succeeds("kv get key"), arguments.trim_start_matches("-- "));
     }
     assert_eq!(on_a_terminal(&local.command("kv put key -Xmx2g"), "\n"), Some(0));

@@ -136,7 +136,7 @@ fn reinstalled_hosts_get_an_empty_cluster_only_on_request() {
     // The nodes start by themselves, as after a reboot, and so have new stores.
     std::fs::write(hosts.bin_dir().join("machine"), "store=new\n").expect("written");
     assert!(hosts.exits(13, "cluster up --timeout 5m").contains("every node is running with an empty store"));
-    hosts.exits(0, "cluster up --restore-from saved/ --timeout 5m");
+    assert!(hosts.exits(0, "cluster up --restore-from saved/ --timeout 5m").contains("the cluster is open to clients"));
     assert_eq!(hosts.run("kv get hello").stdout.trim(), "world");
 }
 

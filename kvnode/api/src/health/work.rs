@@ -12,6 +12,8 @@ use crate::types::{Advice, Condition, ConditionKind, Severity, Transfer, Transfe
 pub const STALL_SECONDS: u64 = 30;
 /// The stall threshold for hinted handoff, which shows progress only when a whole partition has been pushed.
 pub const HANDOFF_STALL_SECONDS: u64 = 300;
+/// The `topic` of the condition of a cluster that is closed until its restore has finished.
+pub const RESTORE_TOPIC: &str = "restore_unfinished";
 
 /// The partitions that one member has to copy.
 struct IncomingTransfer<'a> {
@@ -236,4 +238,13 @@ fn rebalance_condition(facts: &Facts) -> Option<Condition> {
     };
     let since = facts.timestamp_at(facts.changed_micros);
     Some(Condition { severity: Severity::Notice, since, ..facts.warning(kind, None, texts, advice) })
+}
+
+pub(super) fn restore_condition(facts: &Facts) -> Condition {
+    let texts =
+        ("a restore is unfinished".to_owned(), "clients would miss the keys that it has yet to load".to_owned());
+    let action = "if it is not running, finish it; to serve only the keys loaded so far: kvctl restore --abandon";
+    let condition =
+        facts.warning(ConditionKind::Other, None, texts, advice(action, &["kvctl restore SOURCE --finish"]));
+    Condition { topic: Some(RESTORE_TOPIC.to_owned()), ..condition }
 }

@@ -17,9 +17,6 @@ pub struct ListDocument {
     /// Opaque; pass it as `cursor` for the next page. Absent at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// A possible reason for an empty result, if the query looks like a mistake.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hint: Option<String>,
 }
 
 /// One page of keys and common prefixes: `GET /v1/kv?delimiter=/`. It also reads a page without a delimiter.
@@ -35,9 +32,6 @@ pub struct DelimitedListDocument {
     /// Opaque; pass it as `cursor` for the next page. Absent at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// A possible reason for an empty result, if the query looks like a mistake.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hint: Option<String>,
 }
 
 /// The start of one or more keys, up to and including the first delimiter after the prefix.
@@ -60,9 +54,6 @@ pub struct CountDocument {
     /// Present if keys remain: pass it as `cursor`, and add up the counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// A possible reason for a count of zero, if the query looks like a mistake.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hint: Option<String>,
 }
 
 /// A listed key.
@@ -99,7 +90,7 @@ pub struct ListItem {
 #[cfg_attr(feature = "openapi", derive(ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BatchRequest {
-    /// The operations. Several on one key run in no particular order.
+    /// The operations. Those on one key run in their order, and stop after one that fails with 5xx.
     #[cfg_attr(feature = "openapi", schema(min_items = 1, max_items = 100))]
     pub operations: Vec<BatchOperation>,
 }

@@ -92,7 +92,7 @@ pub struct NextFailure {
 pub struct Condition {
     /// The condition's type.
     pub kind: ConditionKind,
-    /// Which problem with credentials a condition of the kind `other` is, such as `certificate_expiry`.
+    /// The subject of a condition of the kind `other`, such as `certificate_expiry` or `restore_unfinished`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
     /// Whether it affects the verdict.

@@ -175,6 +175,33 @@ def test_batch_has_a_result_for_each_operation(kv: kvstore.Client, key: str) -> 
         kv.batch([kvstore.Get(a)] * 101)
 
 
+def test_operations_on_one_key_of_a_batch_run_in_order(kv: kvstore.Client, key: str) -> None:
+    for _ in range(20):
+        steps = [kvstore.Delete(key), kvstore.Get(key), kvstore.Put(key, "a", create=True), kvstore.Get(key)]
+        results = kv.batch([*steps, kvstore.Delete(key), kvstore.Put(key, "b")])
+        assert [result.error or result.value for result in results] == [None, None, None, b"a", None, None]
+        assert value(kv, key) == b"b"
+
+
+def test_batch_without_a_quorum_raises_with_its_results(connect: Connect, cluster: Cluster, key: str) -> None:
+    kv = connect(cluster.endpoints[0])
+    kv.put(key, "1")
+    cluster.kill(1)
+    cluster.kill(2)
+    with pytest.raises(kvstore.Unavailable, match="2 of 2 operations failed") as reads:
+        kv.batch([kvstore.Get(key), kvstore.Get(f"{key}-absent")])
+    assert [type(result.error) for result in reads.value.results] == [kvstore.Unavailable] * 2
+    with pytest.raises((kvstore.Unavailable, kvstore.OutcomeUnknown)) as writes:
+        kv.batch([kvstore.Put(key, "2")])
+    assert [type(result.error) for result in writes.value.results] == [writes.type]
+
+
+def test_batch_that_is_applied_in_part_is_never_unavailable(kv: kvstore.Client, key: str) -> None:
+    with pytest.raises(kvstore.OutcomeUnknown, match="in part") as raised:
+        kv.batch([kvstore.Put(key, "1"), kvstore.Get("k" * 2000)])
+    assert [result.error is None for result in raised.value.results] == [True, False]
+
+
 def test_batch_is_repeated_only_if_all_its_writes_are_conditional(connect: Connect, proxy: Proxy, key: str) -> None:
     kv, proxy.once = connect(proxy.endpoint), [lose]
     assert kv.batch([kvstore.Put(key, "", create=True)])[0].error is None

@@ -133,7 +133,7 @@ impl ReplicaReply {
     }
 }
 
-/// What a replica did with an offered record.
+/// A replica's decision on an offered record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OfferVerdict {
     /// The replica had no higher stamp, and the record is durable.

@@ -166,6 +166,8 @@ pub struct UncheckedEpoch {
     pub change: Option<EpochChange>,
     /// The tombstone GC horizon.
     pub floor: GcHorizon,
+    /// Whether the cluster awaits the end of its restore, and serves no clients; see `opening`.
+    pub is_closed: bool,
 }
 
 /// A validated, immutable epoch. Cloning is a deep copy, so share it in an `Arc`.
@@ -221,6 +223,7 @@ impl RingEpoch {
             table,
             change: None,
             floor: GcHorizon::NONE,
+            is_closed: false,
         })?)
     }
 
@@ -230,6 +233,12 @@ impl RingEpoch {
     pub fn created_at(self, micros: u64) -> Result<Self, FirstEpochError> {
         debug_assert!(self.number() == EpochNumber(1), "later horizons are announced first");
         Ok(Self::new(UncheckedEpoch { floor: GcHorizon { announced: micros, in_force: micros }, ..self.draft })?)
+    }
+
+    /// Makes a first epoch start closed. No later epoch can close a cluster.
+    pub fn closed(self) -> Result<Self, FirstEpochError> {
+        debug_assert!(self.number() == EpochNumber(1), "a cluster that has served is never closed");
+        Ok(Self::new(UncheckedEpoch { is_closed: true, ..self.draft })?)
     }
 
     /// Decodes an epoch. Non-canonical encodings are rejected, so equal epochs have equal bytes.
@@ -282,6 +291,12 @@ impl RingEpoch {
     #[must_use]
     pub fn floor(&self) -> GcHorizon {
         self.draft.floor
+    }
+
+    /// Whether the cluster awaits the end of its restore, and serves no clients.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.draft.is_closed
     }
 
     /// Returns the replication factor.

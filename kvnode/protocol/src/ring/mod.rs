@@ -13,6 +13,7 @@ mod encoding;
 pub mod epoch;
 pub mod first_epoch;
 pub mod next_epoch;
+pub mod opening;
 pub(crate) mod paxos;
 mod quota;
 pub mod rebalance;

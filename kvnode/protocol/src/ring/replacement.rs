@@ -11,7 +11,7 @@ use super::epoch::{
     EpochChange, EpochError, EpochKind, Rebalance, Rebuild, RingEpoch, RingNode, UncheckedEpoch,
     find_underreplicated_partition,
 };
-use super::{rebalance, tombstone_gc};
+use super::{opening, rebalance, tombstone_gc};
 use crate::id::{EpochNumber, NodeId, NodeName, PartitionId, ZoneName};
 
 /// The proposer of an epoch and the time of the proposal, for display only.
@@ -143,7 +143,8 @@ pub fn finish(ring: &RingEpoch, node: NodeId, author: EpochAuthor) -> Result<Rin
     Ok(RingEpoch::new(next)?)
 }
 
-/// Returns whether `next` results from applying [`replace`], [`finish`], [`rebalance`] or [`tombstone_gc`] to `ring`.
+/// Returns whether `next` results from applying [`replace`], [`finish`], [`rebalance`], [`tombstone_gc`] or
+/// [`opening`] to `ring`.
 #[must_use]
 pub(crate) fn is_valid_successor(ring: &RingEpoch, next: &RingEpoch) -> bool {
     let rebuilding = |epoch: &RingEpoch| epoch.change().map(|change| change.rebuilding.clone()).unwrap_or_default();
@@ -166,6 +167,7 @@ pub(crate) fn is_valid_successor(ring: &RingEpoch, next: &RingEpoch) -> bool {
         (None, None) => {
             let any_node = next.nodes().first();
             return tombstone_gc::is_valid_successor(ring, next)
+                || opening::open(ring).is_some_and(|opened| opened.hash() == next.hash())
                 || any_node.is_some_and(|node| rebalance::is_valid_successor(ring, next, &author(&node.name)));
         }
     };

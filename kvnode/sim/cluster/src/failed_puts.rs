@@ -21,7 +21,7 @@ use crate::stores::DurableStores;
 /// The time after its deadline within which the guarantee lets a put take effect.
 const BOUND: Duration = Duration::from_secs(10);
 
-/// Starts writes of all cold keys, which go on during the next steps: a put and a delete, each alone and in a batch.
+/// Starts writes of all cold keys, which continue during the next steps: a put and a delete, each alone and in a batch.
 pub(crate) fn begin_cold_writes(sim: &Rc<Sim>, node: usize) {
     let client_sim = Rc::clone(sim);
     sim.spawn_client(async move {

@@ -34,6 +34,7 @@ pub(in crate::api) enum ApiAction {
     Nodes,
     Partitions,
     Bootstrap,
+    Open,
     Drain,
     Undrain,
     ChangeRing,
@@ -68,19 +69,21 @@ impl StateAction {
     fn from_method(method: &Method) -> Result<Self, ApiError> {
         match method.as_str() {
             "GET" | "HEAD" => Ok(Self::Read),
-            "POST" => Ok(Self::Write),
+            // `update_method` is only used once the resources exist, so refusing it would lose their state.
+            "POST" | "PUT" | "PATCH" => Ok(Self::Write),
             "DELETE" => Ok(Self::Delete),
             "LOCK" => Ok(Self::Lock),
             "UNLOCK" => Ok(Self::Unlock),
-            _ => Err(ApiError::method_not_allowed(method, "GET, HEAD, POST, DELETE, LOCK, UNLOCK")),
+            _ => Err(ApiError::method_not_allowed(method, "GET, HEAD, POST, PUT, PATCH, DELETE, LOCK, UNLOCK")),
         }
     }
 }
 
 /// The routes without a path parameter. Each accepts either GET and HEAD, or POST.
-pub(in crate::api) const FIXED_ROUTES: [(&str, ApiAction); 26] = [
+pub(in crate::api) const FIXED_ROUTES: [(&str, ApiAction); 27] = [
     ("/v1/kv", ApiAction::List),
     (WATCH_PATH, ApiAction::List),
+    ("/v1/kv-open", ApiAction::Open),
     ("/v1/batch", ApiAction::Batch),
     ("/v1/cluster", ApiAction::Cluster),
     ("/v1/health", ApiAction::Health),
@@ -155,7 +158,8 @@ impl ApiAction {
 
     /// Whether the route takes `?node=NAME`, which has another node handle the request.
     pub(super) fn is_relayable(self) -> bool {
-        self == Self::Metrics || matches!(self.operation(), Operation::View | Operation::Admin)
+        // Load balancers forward `Open`, and must not reach the relay through it.
+        self == Self::Metrics || (self != Self::Open && matches!(self.operation(), Operation::View | Operation::Admin))
     }
 
     /// Whether this is a client operation on keys.
@@ -183,6 +187,7 @@ impl ApiAction {
             | Self::Nodes
             | Self::Partitions => Operation::View,
             Self::Bootstrap
+            | Self::Open
             | Self::Drain
             | Self::Undrain
             | Self::ChangeRing

@@ -2,9 +2,11 @@
 //!
 //! The operations run under one deadline, and the batch counts as one operation in flight. Gets, puts and deletes run
 //! all at once, so that they share their messages to the replicas. Renewals, and operations that the node hands back,
-//! follow a few at a time. Each operation has its own status; the batch fails as a whole only if its body is invalid.
+//! follow a few at a time. `order` makes a key's later operations wait. Each operation has its own status; the batch
+//! fails as a whole only if its body is invalid.
 
 mod idempotency;
+mod order;
 mod renew;
 
 use std::num::NonZeroU32;
@@ -19,6 +21,7 @@ use http::request::Parts;
 use kvnode_api::put;
 
 use self::idempotency::BatchRetries;
+use self::order::PlacedOperation;
 use super::query::{self, DataQuery};
 use super::state::Api;
 use super::{audit, conditional, kv, media, outcome, scope};
@@ -27,11 +30,11 @@ use crate::api::body::{self, RequestBody};
 use crate::api::limits::{
     BATCH_CONCURRENCY, MAX_ANSWER_VALUE_BYTES, MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS, MAX_RESPONSE_MEMORY_BYTES,
 };
-use crate::api::problem::{ApiError, INVALID_BODY, KEY_ABSENT, TOO_LARGE};
+use crate::api::problem::{ApiError, INVALID_BODY, KEY_ABSENT, QUORUM_UNAVAILABLE, TOO_LARGE, UNCONFIRMED};
 use crate::api::response::{HttpResponse, json_with_items};
 use crate::api::session::ConnectionSession;
 use crate::api::tokens::Role;
-use crate::api::types::{BatchOperation, BatchRequest, BatchResponse, BatchResult};
+use crate::api::types::{BatchOperation, BatchRequest, BatchResponse, BatchResult, Outcome};
 use crate::metrics::Operation;
 use crate::node::operation::{BatchItem, BatchOutcome, OperationOptions, PutValue, ReadResult, WriteReceipt};
 use crate::node::service::NodeService;
@@ -100,8 +103,7 @@ pub(super) async fn batch<S: NodeService>(
         .map_err(overload_error)?;
 
     let options = kv::operation_options(&query, now);
-    let stages = run_small_operations(api, request.operations, retries, options, &mut ticket).await;
-    let results = run_waiting_operations(api, stages, retries, options).await;
+    let results = run_in_rounds(api, request.operations, retries, options, &mut ticket).await;
 
     if let Some(audited_deletes) = audited_deletes {
         audit::describe_deletes(parts, &audited_deletes, &results);
@@ -141,44 +143,59 @@ fn check_operations<S: NodeService>(
     Ok(())
 }
 
-/// Runs the operations that are still waiting, a few at a time, and returns all results in request order. Once the
-/// running total of value bytes exceeds the response's limit, results with a value are replaced by errors.
-async fn run_waiting_operations<S: NodeService>(
-    api: &Api<S>,
-    stages: Vec<OperationStage>,
-    retries: BatchRetries,
-    options: OperationOptions,
-) -> Vec<BatchResult> {
-    stream::iter(stages)
-        .enumerate()
-        .map(|(index, stage)| match stage {
-            OperationStage::Done(result) => future::Either::Left(std::future::ready(result)),
-            OperationStage::Waiting(operation) => {
-                future::Either::Right(Box::pin(run_operation(api, operation, index, retries, options)))
-            }
-        })
-        .buffered(BATCH_CONCURRENCY)
-        .scan(0, |value_bytes, result| std::future::ready(Some(enforce_value_limit(value_bytes, result))))
-        .collect()
-        .await
-}
-
-/// Runs the operations that need little memory, all at once. Returns a stage for each operation, in request order:
-/// its result, or `Waiting` if the caller must still run it.
-async fn run_small_operations<S: NodeService>(
+/// Runs all operations, and returns their results in request order. Once the running total of value bytes exceeds the
+/// response's limit, results with a value are replaced by errors.
+async fn run_in_rounds<S: NodeService>(
     api: &Api<S>,
     operations: Vec<BatchOperation>,
     retries: BatchRetries,
     options: OperationOptions,
     ticket: &mut AdmissionTicket,
-) -> Vec<OperationStage> {
+) -> Vec<BatchResult> {
+    let mut results: Vec<Option<BatchResult>> = vec![None; operations.len()];
+    let mut value_bytes = 0;
+    for round in order::into_rounds(operations) {
+        // A write that has failed may still take effect, by itself or in a retry, and would then undo the later ones.
+        let has_failed = |index: usize| results[index].as_ref().is_some_and(|result| result.status >= 500);
+        let (skipped, round): (Vec<_>, _) = round.into_iter().partition(|it| it.after_write.is_some_and(has_failed));
+        for PlacedOperation { index, operation, .. } in skipped {
+            results[index] = Some(skipped_result(api, operation, retries));
+        }
+
+        let stages = run_small_operations(api, round, retries, options, ticket).await;
+        let mut finished = stream::iter(stages)
+            .map(|(index, stage)| match stage {
+                OperationStage::Done(result) => future::Either::Left(std::future::ready((index, result))),
+                OperationStage::Waiting(operation) => future::Either::Right(Box::pin(async move {
+                    (index, run_operation(api, operation, index, retries, options).await)
+                })),
+            })
+            .buffered(BATCH_CONCURRENCY);
+        while let Some((index, result)) = finished.next().await {
+            results[index] = Some(enforce_value_limit(&mut value_bytes, result));
+        }
+    }
+    results.into_iter().flatten().collect()
+}
+
+/// Runs the operations that need little memory, all at once. Returns each one's index and stage, in request order:
+/// its result, or `Waiting` if the caller must still run it.
+async fn run_small_operations<S: NodeService>(
+    api: &Api<S>,
+    operations: Vec<PlacedOperation>,
+    retries: BatchRetries,
+    options: OperationOptions,
+    ticket: &mut AdmissionTicket,
+) -> Vec<(usize, OperationStage)> {
     // Permits bound the operations of large batches in flight on this node. A small batch needs none, so it never
     // queues behind large ones.
     let _permits = if operations.len() > BATCH_CONCURRENCY
         && let Ok(count) = u32::try_from(operations.len())
     {
         let Some(permits) = clock::until(options.deadline, api.shared.batched.acquire_many(count)).await else {
-            let refuse = |operation| OperationStage::Done(overloaded_result(api, operation, retries));
+            let refuse = |PlacedOperation { index, operation, .. }| {
+                (index, OperationStage::Done(overloaded_result(api, operation, retries)))
+            };
             return operations.into_iter().map(refuse).collect();
         };
         Some(permits)
@@ -191,7 +208,7 @@ async fn run_small_operations<S: NodeService>(
     let mut plain = Vec::new();
     let mut conditional = Vec::new();
     let mut stages = Vec::new();
-    for (index, operation) in operations.into_iter().enumerate() {
+    for PlacedOperation { index, operation, .. } in operations {
         if is_conditional(&operation, retries) {
             conditional.push(async move {
                 (index, OperationStage::Done(Box::pin(run_operation(api, operation, index, retries, options)).await))
@@ -214,7 +231,7 @@ async fn run_small_operations<S: NodeService>(
     }));
 
     stages.sort_unstable_by_key(|(index, _)| *index);
-    stages.into_iter().map(|(_, stage)| stage).collect()
+    stages
 }
 
 /// Whether it is a put or a delete with a condition or an idempotency key.
@@ -265,6 +282,19 @@ fn to_batch_result<S: NodeService>(api: &Api<S>, operation: BatchOperation, outc
         BatchOutcome::Failed(failed) => Err(outcome::record_failure(api, kind, &failed)),
     };
     finish_operation(api, key, matches!(kind, Operation::Get), result)
+}
+
+/// Returns the result for an operation that follows a failed write of its key.
+fn skipped_result<S: NodeService>(api: &Api<S>, operation: BatchOperation, retries: BatchRetries) -> BatchResult {
+    let detail = "not run, because an earlier write of its key has failed";
+    // With an idempotency key, an earlier attempt may have applied it.
+    let refused = if retries.covers(&operation) {
+        ApiError::new(UNCONFIRMED, detail).with_outcome(Outcome::Unknown)
+    } else {
+        ApiError::new(QUORUM_UNAVAILABLE, detail)
+    };
+    let (key, kind) = key_and_kind(operation);
+    finish_operation(api, key, matches!(kind, Operation::Get), Err(refused))
 }
 
 /// Returns the result for an operation whose batch was not admitted before its deadline.

@@ -76,6 +76,8 @@ pub(super) fn partitions<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<
 }
 
 /// Forms the first ring.
+///
+/// With the header `Kv-Restore: true`, a new ring serves no client until `POST /v1/kv-open`.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/admin/bootstrap", operation_id = "bootstrap", tag = "admin", request_body = BootstrapRequest,
     responses(
     (status = 200, description = "The ring is formed; `already` is true if it existed before", body = BootstrapResponse),
@@ -92,7 +94,8 @@ pub(super) async fn bootstrap<S: NodeService>(
     let nodes = names.map_err(|error| ApiError::new(INVALID_BODY, format!("nodes: {error}")))?;
     audit::describe(parts, || format!("nodes {}", request.nodes.join(",")));
 
-    let parameters = BootstrapParams { nodes, replicas: request.replicas, partitions: request.partitions };
+    let is_closed = super::restore::is_restore_request(parts);
+    let parameters = BootstrapParams { nodes, replicas: request.replicas, partitions: request.partitions, is_closed };
     let reply = clock::until(clock::monotonic_now() + BOOTSTRAP_TIMEOUT, api.node.bootstrap(parameters)).await;
     let result = reply.ok_or_else(bootstrap_timeout_error)?;
     let formed = result.map_err(|error| bootstrap_error(&error))?;

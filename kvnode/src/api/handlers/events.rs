@@ -21,12 +21,12 @@ use super::auth::{self, AccessPolicy};
 use super::internal_keys::KeyVisibility;
 use super::query::{QueryError, for_each_parameter, invalid_value, key_after_prefix, parse_bytes, parse_flag};
 use super::state::Api;
-use super::{cursor, media, outcome, plus_sign};
+use super::{cursor, media, outcome};
 use crate::admission::{AdmissionRefusal, AdmissionTicket};
 use crate::api::item_json::{ItemWriter, estimate_item_bytes};
 use crate::api::key_text;
 use crate::api::limits::MAX_CONNECTION_WATCHES;
-use crate::api::problem::{ApiError, INVALID_QUERY, NO_RING, NO_RING_HINT, OVERLOADED, QUORUM_UNAVAILABLE};
+use crate::api::problem::{ApiError, NO_RING, NO_RING_HINT, OVERLOADED, QUORUM_UNAVAILABLE};
 use crate::api::response::{HttpResponse, ResponseEvents, with_content_type};
 use crate::api::session::ConnectionSession;
 use crate::api::tokens::{Role, Terms, Tokens};
@@ -123,14 +123,6 @@ pub(super) async fn watch<S: NodeService>(
     let query = parse_query(parts)?;
     let visibility = KeyVisibility::of(parts)?;
 
-    let is_generated_client = parts.uri.path() == WATCH_PATH;
-    let has_plus_sign = parts.uri.query().is_some_and(|query| query.contains('+'));
-    // Most URL libraries encode a space as `+`, so a generated client could watch the wrong keys without noticing.
-    if has_plus_sign && is_generated_client {
-        return Err(ApiError::new(INVALID_QUERY, "a + in the query could be a space or a plus sign")
-            .with_hint("add plus=space if it is a space, or write %2B for a plus sign"));
-    }
-
     let mut response = with_content_type(StatusCode::OK, "text/event-stream", Bytes::new());
     let headers = response.headers_mut();
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store, no-transform"));
@@ -139,7 +131,7 @@ pub(super) async fn watch<S: NodeService>(
         return Ok(response);
     }
 
-    let preamble = render_preamble(&query.start, has_plus_sign);
+    let preamble = render_preamble(&query.start);
     let mut authorization = WatchAuthorization::new(&api.shared.access, &parts.headers, query.prefix.clone());
     let Some(watch_slot) = session.watches.enter(1) else {
         api.shared.metrics.shed(AdmissionRefusal::Watchers.name());
@@ -163,6 +155,7 @@ pub(super) async fn watch<S: NodeService>(
         notice => notice,
     });
 
+    let is_generated_client = parts.uri.path() == WATCH_PATH;
     let texts = notices.then(render_unshared_change).flat_map(move |notice| {
         // The stream owns this guard, so the watch counts against its connection until the stream is dropped.
         let _watch_slot = &watch_slot;
@@ -172,16 +165,15 @@ pub(super) async fn watch<S: NodeService>(
     Ok(response)
 }
 
-/// Renders the first lines of a stream: the reconnect delay, an initial id, and a hint if the query has a `+`.
-fn render_preamble(start: &WatchStart, has_plus_sign: bool) -> Bytes {
+/// Renders the first lines of a stream: the reconnect delay, and an initial id.
+fn render_preamble(start: &WatchStart) -> Bytes {
     // A watcher without a cursor has nothing to resume from yet. It gets the id `NOWHERE`, with which an early
     // reconnect starts over with a `reset` event.
     let id = match start {
         WatchStart::Cursor(_) => String::new(),
         _ => format!("id: {}\n", cursor::encode(&WatchCursor::NOWHERE)),
     };
-    let hint = if has_plus_sign { format!(": {}\n", plus_sign::HINT) } else { String::new() };
-    Bytes::from(format!("retry: {RECONNECT_DELAY_MILLIS}\n{id}{hint}\n"))
+    Bytes::from(format!("retry: {RECONNECT_DELAY_MILLIS}\n{id}\n"))
 }
 
 fn watch_error(error: &WatchError) -> ApiError {

@@ -4,7 +4,6 @@
 
 use http::StatusCode;
 use http::request::Parts;
-use kvnode_api::health::CredentialTopic;
 
 use super::query;
 use super::state::Api;
@@ -55,7 +54,7 @@ pub(super) fn metric_samples(health: &HealthDocument) -> Vec<MetricSample> {
         let severity = if condition.severity == Severity::Warning { "warning" } else { "notice" };
         let sample = gauge("health_condition", "1 for each condition of the cluster that this node sees", 1);
         let peer = condition.node.as_deref().unwrap_or_default();
-        let kind = CredentialTopic::of(condition).map_or(condition.kind.name(), |topic| topic.name);
+        let kind = condition.topic.as_deref().unwrap_or(condition.kind.name());
         samples.push(sample.with("kind", kind).with("severity", severity).with("peer", peer));
     }
 

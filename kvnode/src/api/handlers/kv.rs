@@ -22,7 +22,7 @@ use super::openapi;
 use super::outcome::{self, AppliedWrite, format_etag, record_failure};
 use super::query::{self, DataQuery};
 use super::state::Api;
-use super::{conditional, idempotency_key, issue_time, media, plus_sign};
+use super::{conditional, idempotency_key, issue_time, media};
 use crate::admission::{AdmissionTicket, RequestCost};
 use crate::api::body::RequestBody;
 use crate::api::limits::MAX_SMALL_VALUE_BYTES;
@@ -89,11 +89,7 @@ pub(super) async fn get<S: NodeService>(
     let got = api.node.get(key, options).await.map_err(|failed| record_failure(api, Operation::Get, &failed))?;
     // The token is charged for the value that was read, even if the response leaves it out (HEAD, 304).
     ticket.note_response(got.value.as_ref().map_or(0, |(_, value)| value.bytes.len()));
-    read_response(got, query.consistency, &parts.headers).map_err(|refused| match refused.kind() {
-        // The client may have meant the `+` as a space.
-        KEY_ABSENT if parts.uri.path().contains('+') => refused.with_hint(plus_sign::HINT),
-        _ => refused,
-    })
+    read_response(got, query.consistency, &parts.headers)
 }
 
 /// Builds the response to a read: the value, 304 if the client has it, or an error if it is absent or fails `If-Match`.

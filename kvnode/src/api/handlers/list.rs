@@ -25,7 +25,7 @@ use self::walk::WalkResult;
 use super::internal_keys::KeyVisibility;
 use super::query::{ListParameters, QueryError, encode_cursor};
 use super::state::Api;
-use super::{media, outcome, plus_sign};
+use super::{media, outcome};
 use crate::admission::{AdmissionTicket, RequestCost};
 use crate::api::item_json::estimate_item_bytes;
 use crate::api::limits::{MAX_ANSWER_VALUE_BYTES, MAX_LIST_KEYS, MAX_RESPONSE_MEMORY_BYTES};
@@ -74,7 +74,7 @@ pub(super) async fn list<S: NodeService>(
     };
     let is_range_empty = requested.is_empty();
     if is_range_empty {
-        let empty = encode_listing(&shape, WalkResult::default(), fields, requested.has_plus_sign).await;
+        let empty = encode_listing(&shape, WalkResult::default(), fields).await;
         return Ok(with_cluster_id(api, empty));
     }
 
@@ -106,7 +106,7 @@ pub(super) async fn list<S: NodeService>(
     let found = found.map_err(|failed| outcome::record_failure(api, Operation::List, &failed))?;
 
     let epoch = HeaderValue::from(found.epoch);
-    let mut response = with_cluster_id(api, encode_listing(&shape, found, fields, requested.has_plus_sign).await);
+    let mut response = with_cluster_id(api, encode_listing(&shape, found, fields).await);
     response.headers_mut().insert(KV_EPOCH, epoch);
     Ok(response)
 }
@@ -137,19 +137,11 @@ pub(super) struct Listing {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     next: Option<String>,
-    /// A possible reason for an empty result, if the query looks like a mistake.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, schema(nullable = false))]
-    hint: Option<String>,
 }
 
-/// Builds the response from as many found items as fit. `has_plus` means that `prefix`, `start` or `end` contained a
-/// `+`. The client may have meant a space, so an empty result then gets a hint.
-async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields, has_plus: bool) -> HttpResponse {
+/// Builds the response from as many found items as fit.
+async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields) -> HttpResponse {
     let WalkResult { mut items, mut prefixes, count, next, .. } = found;
-    let is_empty = items.is_empty() && prefixes.is_empty() && count == 0;
-    let hint = if is_empty && has_plus { Some(plus_sign::HINT.to_owned()) } else { None };
-
     let first_omitted = fit_page(&mut items, fields);
     if let Some(first_omitted) = &first_omitted {
         // The next page starts at the first key that did not fit, and would repeat the prefixes after it.
@@ -157,7 +149,7 @@ async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFie
     }
     let next = first_omitted.or(next).map(|key| encode_cursor(&key));
 
-    let mut listing = Listing { count: None, items: Vec::new(), prefixes: None, next, hint };
+    let mut listing = Listing { count: None, items: Vec::new(), prefixes: None, next };
     match shape {
         ListingShape::Keys => {}
         ListingShape::Count => listing.count = Some(count),

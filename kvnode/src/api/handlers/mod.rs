@@ -41,6 +41,7 @@ mod query;
 mod quorum;
 mod relay;
 mod repair;
+mod restore;
 mod ring;
 mod scope;
 pub mod service;

@@ -313,7 +313,7 @@ impl Modify for BearerToken {
         super::cluster::bootstrap, super::cluster::drain, super::cluster::undrain, super::cluster::lease,
         super::terraform::read, super::terraform::write, super::terraform::delete,
         super::backup::record, super::ring::change, super::ring::force_recovery,
-        super::health::health, super::ring::history, super::load::load, super::repair::repair, super::repair::compact,
+        super::health::health, super::ring::history, super::load::load, super::repair::repair, super::repair::compact, super::restore::open,
         super::repair::reclaim, super::repair::reclaim_progress,
         super::probes::livez, super::probes::readyz, super::probes::metrics, super::probes::version, super::probes::openapi,
     ),

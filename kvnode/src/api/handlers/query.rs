@@ -1,7 +1,7 @@
 //! Parses query strings into typed parameters.
 //!
 //! An unknown or repeated parameter is rejected by name: a mistyped `consistancy=all` must not silently select the
-//! default. Values are percent-decoded, and `+` is a literal plus.
+//! default. Values are percent-decoded; `plus_sign` has already dealt with `+`.
 
 use std::time::{Duration, Instant};
 
@@ -128,8 +128,6 @@ pub(super) struct ListParameters {
     pub(super) values: bool,
     pub(super) consistency: Consistency,
     pub(super) timeout: Duration,
-    /// Whether a bound contained a `+`, which browsers use to encode a space.
-    pub(super) has_plus_sign: bool,
 }
 
 impl ListParameters {
@@ -142,14 +140,11 @@ impl ListParameters {
             values: false,
             consistency: Consistency::Quorum,
             timeout: DEFAULT_TIMEOUT,
-            has_plus_sign: false,
         };
 
         let mut prefix = Vec::new();
         let mut cursor = None;
         for_each_parameter(query.unwrap_or_default(), LIST, |name, value| {
-            // A `+` may have been meant as a space, which the response points out if it finds no key.
-            parsed.has_plus_sign |= matches!(name, "prefix" | "start" | "end") && value.contains('+');
             match name {
                 "prefix" => prefix = parse_bytes(name, value)?,
                 "start" => parsed.start = parse_bytes(name, value)?,

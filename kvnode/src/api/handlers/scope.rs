@@ -40,6 +40,7 @@ pub(super) fn check_request(action: ApiAction, parts: &mut Parts, prefix: Vec<u8
         | ApiAction::Nodes
         | ApiAction::Partitions
         | ApiAction::Bootstrap
+        | ApiAction::Open
         | ApiAction::Drain
         | ApiAction::Undrain
         | ApiAction::ChangeRing
@@ -85,7 +86,7 @@ pub(super) fn check_batch(parts: &Parts, operations: &[BatchOperation]) -> Resul
     }
 }
 
-fn operation_key(operation: &BatchOperation) -> &str {
+pub(super) fn operation_key(operation: &BatchOperation) -> &str {
     match operation {
         BatchOperation::Get { key }
         | BatchOperation::Put { key, .. }

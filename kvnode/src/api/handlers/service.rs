@@ -74,9 +74,7 @@ impl<S: NodeService> Api<S> {
         B: Body<Data = Bytes> + Unpin + Send,
         B::Error: Display,
     {
-        let (mut parts, body) = request.into_parts();
-        super::plus_sign::decode_if_requested(&mut parts.uri);
-        super::key_in_query::move_to_path(&mut parts.uri);
+        let (parts, body) = request.into_parts();
         self.respond_to(parts, &mut body.map_err(|error| error.to_string()), session).await
     }
 
@@ -92,13 +90,15 @@ impl<S: NodeService> Api<S> {
     async fn respond_to(&self, mut parts: Parts, body: RequestBody<'_>, session: &ConnectionSession) -> HttpResponse {
         let started = clock::monotonic_now();
         let is_head = parts.method == Method::HEAD;
+        let query_check = super::plus_sign::decode(&mut parts.uri);
+        super::key_in_query::move_to_path(&mut parts.uri);
         let resolved = ApiAction::resolve(&parts.method, parts.uri.path());
         let (mut ids, header_check) = headers::validate(&parts, resolved.as_ref().ok().copied());
         let client = self.shared.access.client_of(session.peer, &parts.headers);
         ids.client = Some(client);
 
         let mut replica_header = None;
-        let (operation, result) = match (resolved, header_check) {
+        let (operation, result) = match (resolved, header_check.and(query_check)) {
             (Ok(action), Ok(())) => {
                 super::auth::convert_basic_to_bearer(action, &mut parts.headers);
                 let audit = self.shared.audit.begin(&self.shared.access, action, &mut parts, client);
@@ -153,6 +153,9 @@ impl<S: NodeService> Api<S> {
         // A request that renews or releases a lock gets priority over the token's other requests.
         let is_lock_upkeep = is_lease_request(action, &parts, body.size_hint().upper());
         let mut caller = self.authorize_caller(action, &mut parts, is_lock_upkeep, session)?;
+        if action.is_on_keys() {
+            super::restore::require_open(self, action, &parts)?;
+        }
         *replica_header = super::locate::replica_header(&self.node, action, &parts);
         // This gate has no limit. It only counts the key requests in flight.
         let _in_flight = if action.is_on_keys() { self.shared.requests.enter(1) } else { None };
@@ -328,6 +331,7 @@ impl<S: NodeService> Api<S> {
     ) -> Result<HttpResponse, ApiError> {
         match action {
             ApiAction::Bootstrap => cluster::bootstrap(self, parts, body).await,
+            ApiAction::Open => super::restore::open(self, parts).await,
             ApiAction::Drain => cluster::drain(self, parts),
             ApiAction::Undrain => cluster::undrain(self, parts),
             ApiAction::ForceRecovery => ring::force_recovery(self, parts, body).await,

@@ -5,6 +5,7 @@
 //! after its lock was lost. `upload` receives states, and `history` saves the one from before each run.
 
 mod history;
+mod misconfiguration;
 mod rules;
 mod stored;
 mod upload;
@@ -73,7 +74,13 @@ pub(super) async fn respond<S: NodeService>(
     let response = match action {
         StateAction::Read => read(api, key, &mut ticket).await,
         StateAction::Write => write(api, key, lock_id, parts, body, &mut ticket).await,
-        StateAction::Delete => delete(api, key, lock_id, &mut ticket).await,
+        StateAction::Delete => {
+            // With `unlock_method = "DELETE"`, the request has lock info, and must not remove the state.
+            if parse_lock(&body::read(body, MAX_INFO_BYTES).await?).is_ok() {
+                return Err(misconfiguration::lock_method_error());
+            }
+            delete(api, key, lock_id, &mut ticket).await
+        }
         StateAction::Lock => {
             let lock = parse_lock(&body::read(body, MAX_INFO_BYTES).await?)?;
             apply(api, key, TerraformChange::Lock(lock), &mut ticket).await
@@ -119,6 +126,8 @@ async fn read<S: NodeService>(api: &Api<S>, key: Key, ticket: &mut AdmissionTick
 }
 
 /// Write a Terraform state, as the holder of its lock.
+///
+/// PUT and PATCH do the same.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/terraform/{name}", operation_id = "putState", tag = "terraform",
     params(("name" = String, Path, description = "Name of the state"),
            ("ID" = String, Query, description = "Id of the lock")),
@@ -139,6 +148,9 @@ async fn write<S: NodeService>(
     ticket.add_work(body::expected_length(body, MAX_STATE_BYTES).unwrap_or(0));
     let written = async {
         let state = upload::receive(body, &parts.headers, max_compressed_bytes).await?;
+        if lock_id.is_none() {
+            misconfiguration::refuse_lock_as_state(&state.beginning)?;
+        }
         apply(api, key, TerraformChange::Write { id: lock_id, state }, ticket).await
     };
     // Terraform shows its user only the status code, so the reason is logged for the operator.
@@ -216,6 +228,10 @@ async fn try_apply<S: NodeService>(
         Some((stamp, value)) => (Some(stamp), StoredState::parse(&value)?),
         None => (None, StoredState::default()),
     };
+
+    if matches!(change, TerraformChange::Lock(_)) && old_state.compressed.is_none() {
+        misconfiguration::refuse_separate_lock_address(key.as_bytes())?;
+    }
 
     let success = || Some(with_content_type(StatusCode::OK, "text/plain", Bytes::new()));
     let mut new_state = match decide_and_pin_unlock(&old_state, change)? {

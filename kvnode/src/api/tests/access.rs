@@ -1,8 +1,36 @@
 //! Tests of tokens with a key prefix, and of the rejection of ambiguous headers.
 
 use super::fake::FakeNode;
-use super::{TestResponse, api, limited_token, send_request};
+use super::{TestResponse, api, limited_token, send_request, token};
 use crate::api::limits::Limits;
+use crate::api::tokens::Role;
+
+#[tokio::test]
+async fn closed_cluster_serves_only_the_restore_of_an_admin() {
+    let node = FakeNode::default();
+    node.state.lock().is_closed = true;
+    let api = api(&node, Limits::default());
+    let status = async |line: &str, role, restore| {
+        let authorization = format!("Bearer {}", token(role));
+        let headers = [("authorization", &*authorization), ("kv-restore", restore)];
+        send_request(&api, line, &headers, r#"{"operations":[{"op":"get","key":"k"}]}"#).await.status.as_u16()
+    };
+
+    let on_keys =
+        ["PUT /v1/kv/k", "GET /v1/kv/k", "DELETE /v1/kv/k", "GET /v1/kv", "HEAD /v1/kv-watch", "POST /v1/batch"];
+    for line in on_keys.into_iter().chain(["DELETE /v1/terraform/a"]) {
+        assert_eq!([status(line, Role::Write, "").await, status(line, Role::Admin, "").await], [503; 2], "{line}");
+        assert_eq!(status(line, Role::Write, "true").await, 403, "{line}");
+        assert!(status(line, Role::Admin, "true").await < 300, "{line}");
+    }
+    assert_eq!(status("GET /readyz", Role::Read, "").await, 200);
+
+    assert_eq!(status("POST /v1/kv-open", Role::Write, "true").await, 403);
+    for _ in 0..2 {
+        assert_eq!(status("POST /v1/kv-open", Role::Admin, "").await, 200);
+        assert_eq!(status("GET /v1/kv", Role::Read, "").await, 200);
+    }
+}
 
 #[tokio::test]
 async fn prefix_token_is_limited_to_its_keys() {

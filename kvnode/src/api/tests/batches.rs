@@ -73,6 +73,20 @@ async fn a_batch_gives_each_operation_its_own_status() {
 }
 
 #[tokio::test]
+async fn operations_after_a_failed_write_of_their_key_are_not_run() {
+    let node = FakeNode::default();
+    node.state.lock().unavailable = vec!["down".to_owned()];
+    let batch = r#"{"operations":[{"op":"delete","key":"down"}, {"op":"put","key":"down","value":""},
+        {"op":"put","key":"down","value":"","if_none_match":"*","operation":"job-1"}, {"op":"put","key":"up","value":""}]}"#;
+    let body = send_request(&api(&node, Limits::default()), "POST /v1/batch", &[], batch).await.body;
+    let results = serde_json::from_slice::<BatchResponse>(&body).expect("a response").results;
+    let summaries = results.iter().map(|result| {
+        (result.status, result.problem.as_ref().is_some_and(|problem| problem.detail.starts_with("not run")))
+    });
+    assert_eq!(summaries.collect::<Vec<_>>(), [(503, false), (503, true), (504, true), (201, false)]);
+}
+
+#[tokio::test]
 async fn expiry_is_reported_and_renewed_without_resending_the_value() {
     let api = api(&FakeNode::default(), Limits::default());
     send_request(&api, "PUT /v1/kv/lock?ttl=60s", &[("content-type", "t/x")], "mine").await;

@@ -81,20 +81,25 @@ async fn watch_path_repeats_the_event_name_in_the_data() {
 }
 
 #[tokio::test]
-async fn plus_is_a_space_only_on_request_and_a_miss_says_so() {
+async fn plus_is_a_space_only_on_request_and_refused_otherwise() {
     let node = FakeNode::default();
     let api = api(&node, Limits::default());
     send_request(&api, "PUT /v1/kv/a%20b+c", &[], "hi").await;
     for target in ["/v1/kv?watch&prefix=a+b%2B", "/v1/kv-watch?key=a+b%2Bc"] {
         assert!(watch(&node, &format!("{target}&plus=space")).await.1.contains("a b+c"), "{target}");
     }
-    assert!(watch(&node, "/v1/kv?watch&prefix=a+b").await.1.contains("plus=space"));
-    for (target, found) in
-        [("/v1/kv?prefix=a+b%2B", "a b+c"), ("/v1/kv/?key=a+b%2Bc", "hi"), ("/v1/kv-watch?key=a+b", "")]
-    {
-        let literal = send_request(&api, &format!("GET {target}"), &[], "").await;
-        assert!(literal.text().contains("plus=space"), "{target}");
+    for (target, found) in [("/v1/kv?prefix=a+b%2B", "a%20b%2Bc"), ("/v1/kv/?key=a+b%2Bc", "hi")] {
         let decoded = send_request(&api, &format!("GET {target}&plus=space"), &[], "").await;
         assert!(decoded.status == StatusCode::OK && decoded.text().contains(found), "{target}");
     }
+
+    send_request(&api, "PUT /v1/kv/a+b", &[], "kept").await;
+    let listings = ["prefix", "start", "end", "delimiter", "watch&prefix"].map(|name| format!("GET /v1/kv?{name}"));
+    let single_keys =
+        ["GET /v1/kv/", "PUT /v1/kv/", "DELETE /v1/kv/", "GET /v1/kv-watch"].map(|it| format!("{it}?key"));
+    for request in listings.iter().chain(&single_keys) {
+        let refused = send_request(&api, &format!("{request}=a+b"), &[], "").await;
+        assert!(refused.status == StatusCode::BAD_REQUEST && refused.text().contains("plus=space"), "{request}");
+    }
+    assert_eq!(send_request(&api, "GET /v1/kv/?key=a%2Bb", &[], "").await.text(), "kept");
 }

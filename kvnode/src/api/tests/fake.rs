@@ -42,6 +42,7 @@ pub(super) struct FakeNode {
 pub(super) struct FakeState {
     keys: BTreeMap<Key, Record>,
     stamps: u64,
+    pub(super) is_closed: bool,
     /// The failure of every data operation, and whether the operation may have been applied.
     pub(super) failure: Option<(FailureKind, bool)>,
     /// Number of operations that succeed before the disk is reported full.
@@ -142,12 +143,14 @@ impl NodeService for FakeNode {
 
     async fn put(&self, key: Key, value: PutValue, options: OperationOptions) -> Result<WriteReceipt, FailedOperation> {
         self.begin(options)?;
+        self.check_available(|other| other.as_bytes() == key.as_bytes())?;
         self.state.lock().last_ttl = value.ttl;
         Ok(self.write(key, Content::Value(to_stored_value(value))))
     }
 
     async fn delete(&self, key: Key, options: OperationOptions) -> Result<WriteReceipt, FailedOperation> {
         self.begin(options)?;
+        self.check_available(|other| other.as_bytes() == key.as_bytes())?;
         Ok(self.write(key, Content::Tombstone))
     }
 
@@ -311,6 +314,14 @@ impl NodeService for FakeNode {
 
     fn cluster_id(&self) -> Option<ClusterId> {
         self.view().cluster
+    }
+
+    fn is_closed(&self) -> Option<bool> {
+        Some(self.state.lock().is_closed)
+    }
+
+    async fn open(&self) -> Result<Option<EpochNumber>, String> {
+        Ok(std::mem::take(&mut self.state.lock().is_closed).then_some(EpochNumber(8)))
     }
 
     async fn health(&self) -> HealthDocument {

@@ -295,10 +295,6 @@ async fn a_listed_key_is_reported_in_plain_text_too() {
     }
     let all = send_request(&api, "GET /v1/kv", &[], "").await.text();
     insta::assert_snapshot!(all, @r#"{"items":[{"key":"a%20b","text":"a b","etag":"\"1-a-0\"","version":"0000000000000001000000000000000a0000000000"},{"key":"%FF","etag":"\"2-a-0\"","version":"0000000000000002000000000000000a0000000000"}]}"#);
-    let meant_as_space = send_request(&api, "GET /v1/kv?prefix=a+b", &[], "").await.text();
-    insta::assert_snapshot!(meant_as_space, @r#"{"items":[],"hint":"a + in the query is a plus sign; a space is %20, or + with the parameter plus=space"}"#);
-    send_request(&api, "PUT /v1/kv/a+b", &[], "v").await;
-    assert!(!send_request(&api, "GET /v1/kv?prefix=a+b", &[], "").await.text().contains("hint"));
 }
 
 #[tokio::test]

@@ -494,6 +494,27 @@ async fn draining_node_disconnects_each_client_once() {
 }
 
 #[tokio::test]
+async fn batch_of_the_client_fails_with_the_outcome_of_all_its_writes() {
+    let server = serve(Limits::default());
+    server.node.state.lock().unavailable = vec!["down".to_owned()];
+    let client = server.client(Role::Write);
+    let get = |key: &str| BatchOperation::Get { key: key.to_owned() };
+    let delete = |key: &str| BatchOperation::Delete { key: key.to_owned(), if_match: None, operation: None };
+
+    for (operations, expected) in [
+        (vec![get("absent"), delete("up"), delete("%")], None),
+        (vec![get("absent"), get("%")], Some(Outcome::NotApplied)),
+        (vec![get("absent"), delete("down")], Some(Outcome::NotApplied)),
+        (vec![delete("up"), get("down")], Some(Outcome::Unknown)),
+    ] {
+        let request = BatchRequest { operations };
+        let result = client.batch(&request, Options::default()).await;
+        assert_eq!(result.err().map(|error| error.outcome()), expected, "{request:?}");
+        assert!(client.batch_results(&request, Options::default()).await.is_ok(), "{request:?}");
+    }
+}
+
+#[tokio::test]
 async fn typed_client_calls_key_view_and_admin_routes() {
     let server = serve(Limits::default());
     let client = server.client(Role::Admin);

@@ -70,10 +70,28 @@ async fn only_the_holder_of_the_lock_writes() {
 }
 
 #[tokio::test]
+async fn settings_of_other_servers_work_or_fail_at_the_lock() {
+    let api = api(&node(), Limits::default());
+    let a = &*lock_info_json("a");
+    for suffix in ["/lock", "/locks", ".lock"] {
+        assert_statuses(&api, &[("LOCK", suffix, a, 400), ("POST", suffix, a, 400)]).await;
+    }
+    assert_statuses(&api, &[("POST", "", a, 400), ("PUT", "", a, 400), ("LOCK", "", a, 200)]).await;
+    assert_statuses(&api, &[("PUT", "?ID=a", &state(1), 200), ("PATCH", "?ID=a", &state(2), 200)]).await;
+    assert_statuses(&api, &[("DELETE", "", a, 400), ("UNLOCK", "", a, 200), ("DELETE", "", a, 400)]).await;
+    assert_eq!(read(&api).await, state(2));
+
+    // A state that has had such a name since an earlier release keeps working.
+    let value = send_request(&api, &format!("GET {KEY}"), &[], "").await.body;
+    send_request(&api, &format!("PUT {KEY}/lock"), &[], value).await;
+    assert_statuses(&api, &[("LOCK", "/lock", a, 200), ("POST", "/lock?ID=a", &state(3), 200)]).await;
+}
+
+#[tokio::test]
 async fn the_allow_header_lists_the_lock_methods() {
     let refused = send_request(&api(&node(), Limits::default()), &format!("OPTIONS {STATE}"), &[], "").await;
     assert_eq!(refused.status, 405);
-    assert_eq!(refused.headers["allow"], "GET, HEAD, POST, DELETE, LOCK, UNLOCK");
+    assert_eq!(refused.headers["allow"], "GET, HEAD, POST, PUT, PATCH, DELETE, LOCK, UNLOCK");
 }
 
 #[tokio::test]
@@ -188,7 +206,7 @@ async fn bad_requests_change_nothing() {
     .await;
     assert_statuses(
         &api,
-        &[("LOCK", "", &" ".repeat(5000), 413), ("PUT", "", "", 405), ("LOCK", "", &lock_info_json("a"), 200)],
+        &[("LOCK", "", &" ".repeat(5000), 413), ("TRACE", "", "", 405), ("LOCK", "", &lock_info_json("a"), 200)],
     )
     .await;
     assert_statuses(&api, &[("POST", "?ID=a", "", 400), ("POST", "?id=a", "{}", 400), ("UNLOCK", "?ID=b", "", 400)])

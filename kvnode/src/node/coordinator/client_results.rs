@@ -52,7 +52,6 @@ pub(super) fn record(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::coordinator::failure;
     use crate::runtime::clock;
 
     #[test]
@@ -61,7 +60,7 @@ mod tests {
         let recorded = |has_failed: bool, consistency, millis| {
             let results = RecentResults::default();
             let options = OperationOptions { consistency, deadline: began + Duration::from_millis(millis) };
-            record(&results, has_failed.then(failure::no_ring).as_ref(), began, options);
+            record(&results, has_failed.then_some(FailedOperation::NO_RING).as_ref(), began, options);
             results.take().map(|result| result.is_ok())
         };
         assert_eq!(recorded(true, Consistency::Quorum, 2000), Some(false));

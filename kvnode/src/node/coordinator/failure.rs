@@ -2,8 +2,6 @@
 //!
 //! The caller always chooses [`Applied`], because only it knows whether a request left this node.
 
-use protocol::id::EpochNumber;
-
 use super::route::KeyRoute;
 use crate::node::operation::FailedOperation;
 use crate::peer::{FailureKind, OperationFailure};
@@ -19,12 +17,6 @@ impl Applied {
     pub(super) fn maybe_if(may_be_applied: bool) -> Self {
         if may_be_applied { Self::Maybe } else { Self::No }
     }
-}
-
-/// Returns the failure for any operation before a ring exists.
-pub(super) fn no_ring() -> FailedOperation {
-    let failure = OperationFailure { kind: FailureKind::NoRing, may_be_applied: false, required: 0, received: 0 };
-    FailedOperation { failure, epoch: EpochNumber(0), partition: None, replicas_total: 0 }
 }
 
 pub(super) fn unreachable_replicas(route: &KeyRoute, applied: Applied) -> FailedOperation {

@@ -26,7 +26,7 @@ use protocol::record::{Content, Record};
 use protocol::register::replicas::{QuorumFailure, QuorumFailureKind};
 use protocol::ring::epoch::{RingEpoch, RingNode};
 
-use super::failure::{Applied, no_ring, timed_out};
+use super::failure::{Applied, timed_out};
 pub(in crate::node) use super::scan_plan::ScanPlan;
 use super::state::Coordinator;
 use super::{request, scan_plan};
@@ -57,7 +57,7 @@ const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 /// Makes one attempt to read a page of live keys, in rounds of scans. The page may be short although more keys follow,
 /// if it runs out of bytes, rounds or time.
 pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Result<ListResult, FailedOperation> {
-    let ring = coordinator.replica.ring().ok_or_else(no_ring)?;
+    let ring = coordinator.replica.ring().ok_or(FailedOperation::NO_RING)?;
 
     let mut items = Vec::new();
     let mut value_bytes = 0;

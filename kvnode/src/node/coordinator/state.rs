@@ -18,7 +18,6 @@ use protocol::stamp::Stamp;
 
 use super::client_results::ClientResults;
 use super::contention::KeyActivities;
-use super::failure::no_ring;
 use super::hedging::{self, AvoidedNodes, HedgeBudget, SLOW_PEER_PENALTY};
 use super::key_queue::KeyQueues;
 use super::offers::BusyKeys;
@@ -233,7 +232,7 @@ impl Coordinator {
 
     /// Returns the route of a key under the current epoch.
     pub(super) fn route(&self, key: &Key) -> Result<KeyRoute, FailedOperation> {
-        let epoch = self.replica.ring().ok_or_else(no_ring)?;
+        let epoch = self.replica.ring().ok_or(FailedOperation::NO_RING)?;
         let partition = epoch.partition_of(key);
         Ok(self.route_partition(epoch, partition))
     }

@@ -293,7 +293,7 @@ impl<A: WriteCallback> WriteOperation<A> {
         self.wait_or_finish()
     }
 
-    /// Sends no offers for a while to the peers whose replies are outstanding.
+    /// Distrusts the peers whose replies are outstanding.
     fn distrust_outstanding(&self, target: &OperationContext) {
         self.machine.outstanding().for_each(|replica| distrust(target, replica));
     }
@@ -451,7 +451,7 @@ fn is_passing_refusal(failure: QuorumFailure) -> bool {
     matches!(failure.kind, QuorumFailureKind::Refused(WrongEpoch { .. } | Rebuilding | Expired))
 }
 
-/// Sends a replica no offers for a while.
+/// Sends a replica no offers for [`UNRELIABLE_DURATION`].
 fn distrust(OperationContext { coordinator, route, .. }: &OperationContext, replica: ReplicaIndex) {
     coordinator.unreliable_peers.insert(route.node(replica), UNRELIABLE_DURATION);
 }

@@ -509,7 +509,7 @@ mod tests {
         assert!(!skipped.has_work(&count(1, &[5]), epoch, now), "only what was refused is left");
         assert!(skipped.has_work(&count(2, &[5]), epoch, now), "a new hint");
         assert!(skipped.has_work(&count(1, &[5, 6]), epoch, now), "another partition");
-        assert!(skipped.has_work(&count(1, &[5]), epoch, now + REFUSED_RETRY_INTERVAL), "it may be mended");
+        assert!(skipped.has_work(&count(1, &[5]), epoch, now + REFUSED_RETRY_INTERVAL), "it may be repaired");
         skipped.backoff_until = Some(now + TARGET_BACKOFF);
         assert!(
             !skipped.has_work(&count(9, &[]), epoch, now)

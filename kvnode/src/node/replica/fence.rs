@@ -121,7 +121,7 @@ impl AdmittedRequest {
 
         let Err(refusal) = replica.check_fence(self.epoch, self.partition) else { return reply };
         match reply {
-            // The coordinator must learn what became of its offer, because it cannot repeat it.
+            // The coordinator needs the verdict on its offer, because it cannot repeat it.
             ReplicaReply::Offered { verdict: OfferVerdict::Stored, previous } => {
                 ReplicaReply::Offered { verdict: OfferVerdict::StoredInOldEpoch, previous }
             }

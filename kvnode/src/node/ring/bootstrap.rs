@@ -12,7 +12,7 @@ use protocol::id::{ClusterId, NodeId, NodeName};
 use protocol::key::Partitioner;
 use protocol::membership::member::Member;
 use protocol::register::ReplicaRefusal;
-use protocol::ring::epoch::{AddressError, NodeState, RingEpoch, RingNode};
+use protocol::ring::epoch::{AddressError, FirstEpochError, NodeState, RingEpoch, RingNode};
 use protocol::ring::first_epoch::{
     FirstEpochAcceptor, FirstEpochAcceptorState, FirstEpochFailure, FirstEpochProposer, FirstEpochReply,
     FirstEpochRequest, FirstEpochStep,
@@ -97,11 +97,13 @@ pub(in crate::node) async fn propose(
     }
 
     let mut proposal = build_first_epoch(state, &params)?;
+    let impossible = |error: FirstEpochError| BootstrapError::Impossible { reason: error.to_string() };
     if Safeguard::FirstHorizon.is_on() {
         let now_micros = median_wall_micros(state, proposal.nodes()).await;
-        proposal = proposal
-            .created_at(now_micros)
-            .map_err(|error| BootstrapError::Impossible { reason: error.to_string() })?;
+        proposal = proposal.created_at(now_micros).map_err(impossible)?;
+    }
+    if params.is_closed {
+        proposal = proposal.closed().map_err(impossible)?;
     }
 
     let promised = load_acceptor_state(state).map_err(|reason| BootstrapError::NotAgreed { reason })?.promised;

@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use protocol::id::NodeId;
+use protocol::id::{EpochNumber, NodeId};
 use protocol::register::ReplicaRefusal;
 use protocol::ring::epoch::RingEpoch;
 use protocol::ring::next_epoch::{
     NextEpochAcceptor, NextEpochAcceptorState, NextEpochProposer, NextEpochReply, NextEpochRequest, NextEpochStep,
 };
+use protocol::ring::opening;
 use protocol::ring::replacement::EpochAuthor;
 
 use super::adoption;
@@ -137,6 +138,20 @@ pub(in crate::node) async fn propose(
             }
             NextEpochStep::Failed(failure) => return Err(failure.to_string()),
         };
+    }
+}
+
+/// Opens a closed ring to clients. Returns the epoch that has opened it, or `None` if it already was open.
+pub(in crate::node) async fn open(state: &Arc<RingState>) -> Result<Option<EpochNumber>, String> {
+    loop {
+        let ring = state.replica.ring().ok_or("this node has no ring")?;
+        let Some(next) = opening::open(&ring) else { return Ok(None) };
+        let number = next.number();
+        if propose(state, &ring, next).await? {
+            return Ok(Some(number));
+        }
+        // Another epoch was decided instead, which this node may have yet to adopt.
+        clock::sleep(Duration::from_millis(MAX_BACKOFF_MS)).await;
     }
 }
 

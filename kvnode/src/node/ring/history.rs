@@ -72,6 +72,9 @@ fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
 
     let mut parts = describe_node_changes(before, ring);
     parts.extend(describe_change_progress(before, ring));
+    if before.is_closed() && !ring.is_closed() {
+        parts.push("opened to clients".to_owned());
+    }
     if parts.is_empty() { NO_CHANGE.to_owned() } else { parts.join("; ") }
 }
 

@@ -7,12 +7,13 @@ use crate::sources::crate_sources;
 /// Planning does not depend on applying, and only providers depend on a cloud.
 const INFRA: ImportRules = &[
     ("resource", &[]),
+    ("terminal", &[]),
     ("topology", &[]),
     ("network", &["packets", "resource", "topology"]),
     ("hosts", &["network::parse_cidr", "topology"]),
     ("spec", &["hosts", "network", "topology"]),
     ("processes", &["topology"]),
-    ("user_data", &["desired", "network"]),
+    ("user_data", &["desired", "network", "terminal"]),
     ("desired", &["network", "resource", "user_data"]),
     ("observed", &["resource"]),
     ("plan", &["observed", "resource", "topology::NodeName"]),
@@ -39,7 +40,7 @@ const INFRA: ImportRules = &[
         "comparison",
         &["desired", "network", "observed", "plan::translate", "resource", "verify::snapshot", "verify::terraform"],
     ),
-    ("verify", &["network", "observed", "packets", "plan", "resource"]),
+    ("verify", &["network", "observed", "packets", "plan", "resource", "terminal"]),
     ("terraform", &["network", "observed", "plan", "resource", "topology::NodeName"]),
     ("lib", &[]),
 ];

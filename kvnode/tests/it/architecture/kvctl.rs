@@ -76,6 +76,9 @@ const KVCTL: ImportRules = &[
             "platform",
             "proc_files",
             "session",
+            // Whether a cluster was started for a restore, and with which command.
+            "state::restore_note",
+            "state::secrets",
             "ui",
         ],
     ),

@@ -19,6 +19,7 @@ use infra::topology::NodeName;
 use crate::cluster::aws::account::connection::AwsConnection;
 use crate::cluster::aws::account::failure::{self, DURING_UP};
 use crate::cluster::aws::state::AwsCommand;
+use crate::cluster::lifecycle::closed_start;
 use crate::cluster::options::AffectedCredentials;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
@@ -185,6 +186,31 @@ pub(crate) async fn resume_pending(command: AwsCommand<'_>, connected: &AwsConne
     let nodes = deliver(command, connected).await?;
     command.session.ui.note(format!("delivered the changed tokens and certificates to {} running nodes", nodes.len()));
     Ok(())
+}
+
+/// Marks the token list, so that the ring of the instances that `up` is about to create starts closed.
+pub(crate) async fn deliver_closed_start_mark(
+    command: AwsCommand<'_>,
+    connected: &AwsConnection,
+    has_parameters: bool,
+) -> Result<(), CommandError> {
+    let AwsCommand { session, target, transaction } = command;
+    if !has_parameters {
+        closed_start::record_and_mark(session, &target.dir)?;
+        return transaction.checkpoint().await;
+    }
+
+    // `resume_pending` ends the delivery once the instances run.
+    transaction.lock_secrets().await?;
+    let mut pending = PendingItems::load(&target.dir)?;
+    pending.add(&AffectedCredentials::Tokens);
+    pending.save(&target.dir)?;
+    closed_start::record_and_mark(session, &target.dir)?;
+    transaction.checkpoint().await?;
+
+    let name = target.network.parameter(TOKENS_ENTRY);
+    let renew = async || connected.cloud.renew_parameter(&name, TOKENS_ENTRY).await;
+    with_retries(session, renew).await.map(drop).map_err(|error| failure::from_call(&error, &target.network, DURING_UP))
 }
 
 /// Writes the pending items to AWS and makes the instances reload them. Returns the running nodes that have done so.

@@ -8,13 +8,14 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::data::backup::RestorePreview;
+use crate::advice::quote_path;
+use crate::data::backup::closed;
 use crate::data::backup::restore::{self, RestoreOptions, RestoreOutcome, VerifiedBackup};
 use crate::data::bulk;
+use crate::data::bulk::preview::{self, LoadPreview};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::ui::pluralize;
 
 const HELP: &str =
     "From a directory or an S3 prefix, kvctl picks this cluster's newest backup, and prefers a full backup
@@ -30,8 +31,8 @@ Examples:
 #[command(after_help = HELP)]
 pub struct RestoreArgs {
     /// A file, a directory, s3://BUCKET/PREFIX, or `-` for standard input
-    #[arg(value_name = "SOURCE")]
-    pub from: PathBuf,
+    #[arg(value_name = "SOURCE", required_unless_present = "abandon")]
+    pub from: Option<PathBuf>,
     /// Also replace the values of existing keys
     #[arg(long)]
     pub overwrite: bool,
@@ -50,6 +51,12 @@ pub struct RestoreArgs {
     /// File with the age private key of an encrypted backup; may be repeated
     #[arg(long, short, value_name = "FILE")]
     pub identity: Vec<PathBuf>,
+    /// Load into a cluster that is closed for its restore, and then open it to clients
+    #[arg(long)]
+    pub finish: bool,
+    /// Open such a cluster with the keys that it has
+    #[arg(long, conflicts_with_all = ["from", "overwrite", "dry_run", "prefix", "cluster", "identity", "finish"])]
+    pub abandon: bool,
 }
 
 #[derive(Serialize)]
@@ -62,7 +69,7 @@ struct RestorePreviewJson<'a> {
     ended: &'a str,
     keys: u64,
     #[serde(flatten)]
-    preview: Option<&'a RestorePreview>,
+    preview: Option<&'a LoadPreview>,
 }
 
 /// Verifies a backup and stores its keys.
@@ -70,8 +77,12 @@ struct RestorePreviewJson<'a> {
 /// # Errors
 /// The backup is corrupt, truncated or ambiguous (exit 13, nothing was changed), or the cluster rejects the writes.
 pub(crate) async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit, CommandError> {
+    let Some(from) = &restore.from else { return closed::abandon(session).await };
+    let command = format!("kvctl restore {} --finish", quote_path(from));
+    let session = if restore.finish { &closed::restoring_session(session, command) } else { session };
+
     let options = RestoreOptions {
-        from: restore.from.clone(),
+        from: from.clone(),
         overwrite: restore.overwrite,
         dry_run: restore.dry_run,
         undo_file: restore.undo_file.clone(),
@@ -81,13 +92,14 @@ pub(crate) async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit
     };
     match restore::run(session, &options).await? {
         RestoreOutcome::Checked(verified, preview) => show(session, &verified, preview.as_ref()).map(|()| Exit::Ok),
-        RestoreOutcome::Restored(tally) => bulk::report_write_counts(session, &tally, restore.overwrite),
+        RestoreOutcome::Restored(tally) if restore.finish => closed::finish(session, &tally, restore.overwrite).await,
+        RestoreOutcome::Restored(tally) => bulk::report_counts(session, &tally, restore.overwrite),
     }
 }
 
 /// Prints the result of a dry run. `preview` compares the backup with the cluster, and is `None` if that is
 /// unreachable.
-fn show(session: &Session, verified: &VerifiedBackup, preview: Option<&RestorePreview>) -> Result<(), CommandError> {
+fn show(session: &Session, verified: &VerifiedBackup, preview: Option<&LoadPreview>) -> Result<(), CommandError> {
     let VerifiedBackup { location: file, head, end, selection } = verified;
     if session.is_machine_readable() {
         return session.ui.json(&RestorePreviewJson {
@@ -102,15 +114,5 @@ fn show(session: &Session, verified: &VerifiedBackup, preview: Option<&RestorePr
         });
     }
 
-    let Some(RestorePreview { created, kept, overwritten, differing, expired }) = preview else {
-        return session.ui.line(format!("would store {}", pluralize(selection.keys, "key")));
-    };
-    session.ui.line(format!(
-        "would store {}: {created} created, {kept} kept, {overwritten} overwritten, {expired} expired",
-        pluralize(selection.keys, "key")
-    ))?;
-    if *differing > 0 {
-        session.ui.line(format!("{differing} existing keys have a different value than in the backup"))?;
-    }
-    Ok(())
+    preview::print(session, selection.keys, preview, "the backup")
 }

@@ -24,7 +24,11 @@ fn generate_import_lines(keys: usize) -> String {
             1 => ",\"content_type\":\"a/b\",\"content_encoding\":\"gzip\"",
             _ => "",
         };
-        writeln!(lines, "{{\"key\":\"data/%FF{number:07}\",\"value\":\"{value}\"{more}}}").expect("memory takes it");
+        // An export marks the short values, which could be plain text.
+        let size =
+            if (1..=64).contains(&value.len()) { format!(",\"size\":{}", value.len() / 4 * 3) } else { String::new() };
+        writeln!(lines, "{{\"key\":\"data/%FF{number:07}\",\"value\":\"{value}\"{more}{size}}}")
+            .expect("memory takes it");
     }
     lines
 }
@@ -100,7 +104,7 @@ fn restore_rejects_corrupt_backup_and_keeps_existing_values() {
         assert!(refused.contains(expected) && refused.contains("nothing was changed"), "{refused}");
     }
     local.exits(1, "kv get a");
-    assert!(local.succeeds("restore whole --dry-run").contains("would store 3 keys"));
+    assert!(local.succeeds("restore whole --dry-run").contains("would store 1 key: 1 created, 2 kept"));
     local.exits(1, "kv get a");
 
     let reported = local.json(0, "restore whole");

@@ -15,7 +15,10 @@ fn binary_keys_round_trip_through_import_and_export() {
     ];
     let imported = run_with_input(&local, "kv import - -o json", lines.join("\n").as_bytes());
     let reported: serde_json::Value = serde_json::from_slice(&imported.stdout).expect("a document");
-    assert_eq!(reported, serde_json::json!({"stored": 3, "kept": 0, "ended": 0, "refused": 0}));
+    assert_eq!(
+        reported,
+        serde_json::json!({"stored": 3, "kept": 0, "ended": 0, "refused": 0, "locked": 0, "omitted": 0})
+    );
     let exported = local.succeeds("kv export");
     let exported: Vec<&str> = exported.lines().collect();
     // Keys are in byte order. The expiry time shifts slightly, because the node recomputes it from a TTL.

@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ._calls import Call, Reply, parsing, raw
-from ._errors import Error, OutcomeUnknown, Unavailable
+from ._errors import Error, OutcomeUnknown, Refused, Unavailable
 from ._keys import duration_text, key_of
 from ._retries import NamedWrite
 
@@ -109,8 +109,35 @@ def _encode(operation: Operation) -> dict[str, str]:
 
 
 def parse_results(operations: Sequence[Operation], call: Call, reply: Reply) -> list[BatchResult]:
+    """Returns the results, or raises if one of them is a failure."""
     with parsing(Unavailable if call.is_read else OutcomeUnknown):
-        return [_parse_result(*pair) for pair in zip(operations, json.loads(reply.body)["results"], strict=True)]
+        results = [_parse_result(*pair) for pair in zip(operations, json.loads(reply.body)["results"], strict=True)]
+    pairs = list(zip(operations, results, strict=True))
+    failures = [result for operation, result in pairs if _is_failure(operation, result.error)]
+    if not failures:
+        return results
+
+    first = failures[0]
+    message = f"{len(failures)} of {len(results)} operations failed, first that on {first.key!r}: {first.error}"
+    error: Error
+    if any(_may_have_written(operation, result) for operation, result in pairs):
+        error = OutcomeUnknown(f"the batch may be applied in part; {message}")
+    elif isinstance(first.error, Refused):
+        error = Refused(message, first.error.status, first.error.kind)
+    else:
+        error = Unavailable(message)
+    error.results = results
+    raise error
+
+
+def _is_failure(operation: Operation, error: Error | None) -> bool:
+    """The refusal of a write for its condition or its content is a result. That of a read would pass for no value."""
+    is_rejected_write = isinstance(error, Refused) and error.status < 500 and not isinstance(operation, Get)
+    return error is not None and not is_rejected_write
+
+
+def _may_have_written(operation: Operation, result: BatchResult) -> bool:
+    return not isinstance(operation, Get) and (result.error is None or isinstance(result.error, OutcomeUnknown))
 
 
 def _parse_result(operation: Operation, result: dict[str, Any]) -> BatchResult:

@@ -125,7 +125,10 @@ class AsyncClient:
             await self._caller.sleep(next(backoff) / 10)
 
     async def batch(self, operations: Iterable[_batch.Operation]) -> list[_batch.BatchResult]:
-        """Runs up to 100 operations in one request, concurrently and not atomically. Check each result's `error`."""
+        """Runs up to 100 operations in one request, not atomically. Those on one key run in their order.
+
+        A write that is rejected, as for its condition, has an `error` in its result. Any other failure is raised.
+        """
         if not (listed := list(operations)):
             return []
         call = _batch.build_call(listed)

@@ -1,8 +1,16 @@
 """The exceptions. Only `OutcomeUnknown` means that a write may have been applied."""
 
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._batch import BatchResult
+
 
 class Error(Exception):
-    """The base of all exceptions of this package."""
+    """The base of all exceptions of this package. If some operations of a batch failed, `results` has all results."""
+
+    results: Sequence["BatchResult"] = ()
 
 
 class ConfigError(Error):

@@ -84,11 +84,7 @@ class Ticket:
     async def _read(self, keys: list[bytes]) -> list[bytes | None]:
         gets = [_batch.Get(key) for key in keys]
         call = _batch.build_call(gets)
-        results = _batch.parse_results(gets, call, await self._send(call))
-        for result in results:
-            if result.error:
-                raise result.error
-        return [result.value for result in results]
+        return [result.value for result in _batch.parse_results(gets, call, await self._send(call))]
 
     async def _send(self, call: Call) -> Reply:
         # A ticket that is written twice costs at most some waiting.

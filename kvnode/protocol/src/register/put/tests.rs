@@ -87,7 +87,7 @@ fn version_at(time: u64) -> Version {
     Version { stamp: Stamp { time, writer: 1, rmw: 0 }, is_value: true, expires_at: None }
 }
 
-/// What a peer does with an offer at time 5.
+/// A peer's reaction to an offer at time 5.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PeerResponse {
     Stores,

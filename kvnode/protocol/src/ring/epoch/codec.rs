@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! 1  version              16 cluster        8 number      32 parent hash
-//! 1  kind (0 Stable, 5 Forced; 1 to 4 are reserved)
+//! 1  kind (0 Stable, 5 Forced; 1 to 4 are reserved), plus 128 if the ring is closed
 //! 16 hash key             4  partitions     1 replicas
 //! 2  nodes, each: 16 id, name, zone, 4 weight, api, peer, gossip (each 1 length + text),
 //!                                1 state (0 active, 1 draining, 2 leaving)
@@ -37,6 +37,9 @@ const VERSION_CHANGING: u8 = 2;
 /// A GC horizon, but no change. Release 0.1.0 cannot read this version.
 const VERSION_WITH_GC_HORIZON: u8 = 3;
 
+/// Set in the kind of a closed ring. Release 0.8.0 cannot read such an epoch, and so cannot serve clients under it.
+const CLOSED_FLAG: u8 = 0x80;
+
 const NO_REBALANCE: u8 = 0;
 const REBALANCE_RUNNING: u8 = 1;
 const REBALANCE_HELD: u8 = 2;
@@ -54,10 +57,11 @@ pub(super) fn encode(draft: &UncheckedEpoch) -> Vec<u8> {
     out.put_u128(draft.cluster.bits());
     out.put_u64(draft.number.0);
     out.put_slice(&draft.parent.0);
-    out.put_u8(match draft.kind {
+    let kind = match draft.kind {
         EpochKind::Stable => 0,
         EpochKind::Forced => 5,
-    });
+    };
+    out.put_u8(if draft.is_closed { kind | CLOSED_FLAG } else { kind });
     out.put_slice(&draft.partitioner.hash_key());
     out.put_u32(u32::from(draft.partitioner.count()));
     out.put_u8(u8::try_from(draft.table.replicas()).unwrap_or(u8::MAX));
@@ -155,7 +159,9 @@ pub(super) fn decode(bytes: &[u8]) -> Result<UncheckedEpoch, DecodeError> {
     let cluster = ClusterId::from_bits(input.u128("cluster")?);
     let number = EpochNumber(input.u64("number")?);
     let parent = EpochHash(input.array("parent")?);
-    let kind = match input.u8("kind")? {
+    let kind_and_flag = input.u8("kind")?;
+    let is_closed = kind_and_flag & CLOSED_FLAG != 0;
+    let kind = match kind_and_flag & !CLOSED_FLAG {
         0 => EpochKind::Stable,
         5 => EpochKind::Forced,
         found => return Err(DecodeError::Unknown { what: "kind of a ring epoch", found }),
@@ -176,7 +182,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<UncheckedEpoch, DecodeError> {
     let change = if version == VERSION_CHANGING { Some(get_change(&mut input, &nodes)?) } else { None };
 
     input.finish()?;
-    Ok(UncheckedEpoch { cluster, number, parent, kind, nodes, voters, partitioner, table, change, floor })
+    Ok(UncheckedEpoch { cluster, number, parent, kind, nodes, voters, partitioner, table, change, floor, is_closed })
 }
 
 fn get_reserved(input: &mut Reader<'_>, what: &'static str) -> Result<(), DecodeError> {

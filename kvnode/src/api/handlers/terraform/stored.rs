@@ -71,7 +71,10 @@ pub(super) async fn yield_to_other_requests() {
 
 fn not_a_state() -> ApiError {
     ApiError::new(NOT_A_STATE, "the key of this state holds a value that the Terraform backend did not write")
-        .with_hint("use another name, or delete the key terraform/NAME")
+        .with_hint(
+            "if it is a state from another backend, such as Consul's, save it with `kvctl kv get terraform/NAME`, and \
+             load it under a new name with `terraform state push`; otherwise use another name",
+        )
 }
 
 #[cfg(test)]

@@ -29,6 +29,8 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct UploadedState {
     /// The gzip-compressed state, without the gzip header.
     pub(super) compressed: Bytes,
+    /// The first bytes of the state, uncompressed.
+    pub(super) beginning: Vec<u8>,
     pub(super) serial: Option<u64>,
     /// Metadata of the write, except `who`, which comes from the lock.
     pub(super) written: WriteInfo,
@@ -103,7 +105,7 @@ async fn compress(
     }
 
     let written = WriteInfo { at_micros: clock::wall_micros(), who: None, limit_bytes: max_compressed_bytes };
-    Ok(UploadedState { compressed, serial: serial_of(&beginning), written })
+    Ok(UploadedState { compressed, serial: serial_of(&beginning), beginning, written })
 }
 
 fn too_large_error(limit: usize, when: &str) -> ApiError {

@@ -15,6 +15,7 @@ use crate::cluster::aws::account::binaries::HashedBinary;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::state_dir;
 use crate::cluster::aws::nodes::prometheus;
+use crate::cluster::lifecycle::closed_start;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::aws::material;
@@ -83,6 +84,10 @@ pub(super) fn build(
     let AwsTarget { dir, network, .. } = target;
     if let MissingSecrets::Create { aws_has_secrets } = missing {
         create_missing_secrets(target, aws_has_secrets)?;
+        // The files must not change between the plan and its apply.
+        if !aws_has_secrets {
+            closed_start::record_and_mark(session, dir)?;
+        }
     }
 
     let or_placeholder = |file: PathBuf| match missing {

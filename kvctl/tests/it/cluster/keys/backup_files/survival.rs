@@ -127,7 +127,7 @@ fn future_dated_backup_causes_warning_or_refusal() {
 }
 
 #[test]
-fn a_second_schedule_for_a_target_replaces_the_first_with_a_warning() {
+fn a_second_schedule_for_a_target_replaces_the_first_only_if_confirmed() {
     let local = LocalTestCluster::started();
     let timer = || fs::read_to_string(local.path("units").join(&file_names(&local, "units")[1])).unwrap();
     fs::create_dir(local.path("dir")).unwrap();
@@ -138,8 +138,10 @@ fn a_second_schedule_for_a_target_replaces_the_first_with_a_warning() {
     }
     let hourly = "--schedule hourly --keep 24 --unit-dir units";
     for target in ["dir", "link/", "units/../dir/"] {
-        let warning = local.exits(0, &format!("backup {target} {hourly}"));
-        assert!(warning.contains("replaces the schedule \"monthly\"") && warning.contains("its own directory"));
+        let refusal = local.exits(13, &format!("backup {target} {hourly}"));
+        assert!(refusal.contains("replaces the schedule \"monthly\"") && refusal.contains("its own directory"));
+        assert!(timer().contains("OnCalendar=monthly"));
+        local.exits(0, &format!("backup {target} {hourly} --yes"));
         assert!(timer().contains("OnCalendar=hourly"));
         local.exits(0, &format!("{monthly} 12 --yes"));
         assert!(timer().contains("OnCalendar=monthly"));
