@@ -175,7 +175,9 @@ class ChartTest(unittest.TestCase):
             values = f"{{awaitRestore: {json.dumps(is_set)}, backup: {{enabled: true, existingClaim: vault}}}}"
             release = json.loads(pod_templates(values)["kv-rollout"]["spec"]["containers"][0]["args"][0])
             restore = specs("CronJob", values)["kv-restore"]["jobTemplate"]["spec"]["template"]["spec"]
-            self.assertEqual((release["awaitRestore"], "--finish" in restore["containers"][0]["args"]), (is_set, is_set))
+            self.assertEqual(
+                (release["awaitRestore"], "--finish" in restore["containers"][0]["args"]), (is_set, is_set)
+            )
 
     def test_rollout_job_knows_the_backups_and_may_start_empty(self) -> None:
         values = "{startEmpty: '0123', backup: {enabled: true, existingClaim: vault}}"

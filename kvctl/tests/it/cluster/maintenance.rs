@@ -110,10 +110,11 @@ fn dry_run_of_a_roll_is_refused_if_the_roll_would_get_no_lease() {
     local.kill([&pids["c1"], &pids["d1"]]);
     fs::write(local.path("new.toml"), "hint-age = \"3h\"\n").expect("written");
 
-    let roll = format!("rolling-restart --node c1 --node d1 --config {}", local.path("new.toml").display());
-    for line in [format!("{roll} --dry-run"), roll] {
-        assert!(local.exits(13, &line).contains("too few nodes granted the maintenance lease"), "{line}");
-    }
+    let roll = format!("rolling-restart --config {}", local.path("new.toml").display());
+    let lacks_lease = |line: &str| local.exits(13, line).contains("too few nodes granted the maintenance lease");
+    // Until gossip has noticed the two nodes, the dry run is refused for their partitions.
+    testkit::wait::eventually("the dry run names the lease", || lacks_lease(&format!("{roll} --dry-run")));
+    assert!(lacks_lease(&roll));
 }
 
 #[test]

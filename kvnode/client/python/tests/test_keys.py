@@ -177,8 +177,8 @@ def test_batch_has_a_result_for_each_operation(kv: kvstore.Client, key: str) -> 
 
 def test_operations_on_one_key_of_a_batch_run_in_order(kv: kvstore.Client, key: str) -> None:
     for _ in range(20):
-        steps = [kvstore.Delete(key), kvstore.Get(key), kvstore.Put(key, "a", create=True), kvstore.Get(key)]
-        results = kv.batch([*steps, kvstore.Delete(key), kvstore.Put(key, "b")])
+        read, delete = kvstore.Get(key), kvstore.Delete(key)
+        results = kv.batch([delete, read, kvstore.Put(key, "a", create=True), read, delete, kvstore.Put(key, "b")])
         assert [result.error or result.value for result in results] == [None, None, None, b"a", None, None]
         assert value(kv, key) == b"b"
 
