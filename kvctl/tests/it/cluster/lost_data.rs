@@ -81,7 +81,7 @@ fn restored_cluster_serves_no_client_until_its_restore_is_finished_or_abandoned(
         let condition = &status["conditions"][0];
         assert_eq!(condition["topic"], "restore_unfinished", "{status}");
         let finish = condition["advice"]["commands"][0].as_str().expect("a command");
-        let finish = finish.trim_start_matches("kvctl ").replace("HOME", &local.home.path().to_string_lossy());
+        let finish = finish.trim_start_matches("kvctl ").replace("HOME", &local.path("").to_string_lossy());
         local.succeeds(if is_abandoned { "restore --abandon --yes" } else { &finish });
         assert_eq!(local.succeeds("kv list"), if is_abandoned { "greeting\n" } else { "greeting\nlarge\n" });
         local.succeeds("cluster up");
