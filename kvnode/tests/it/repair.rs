@@ -21,6 +21,9 @@ async fn miss_writes(cluster: &mut ProcessCluster, keys: std::ops::Range<usize>)
     }
     // The first node coordinated these writes, so wiping it destroys the hints.
     lose_disk(cluster, 0);
+    // The second node would itself complete the last puts, which the first has not reported as settled.
+    cluster.kill(1);
+    cluster.start_node(1);
     cluster.start_node(2);
     let client = cluster.client(2);
     eventually("it to answer", WAIT_TIMEOUT, async || client.ring().await.map_err(|error| error.to_string())).await;

@@ -84,6 +84,7 @@ pub(super) async fn batch<S: NodeService>(
     let audited_deletes = audit::mark_bulk_delete(parts, &request.operations)?;
 
     let is_idempotent = request.operations.iter().any(|operation| retries.covers(operation));
+    super::restore::require_open(api, super::action::ApiAction::Batch, parts, is_idempotent)?;
     // A batch that may be a retry must not be refused as "not applied", because its first attempt may have been.
     let overload_error = |refused| conditional::adjust_overload_outcome(is_idempotent, refused);
     shared.limit_rate(ticket.account(), rate, request.operations.len()).map_err(overload_error)?;

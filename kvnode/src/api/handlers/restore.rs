@@ -25,15 +25,26 @@ pub(super) fn is_restore_request(parts: &Parts) -> bool {
     parts.headers.get(KV_RESTORE).is_some_and(|value| value == "true")
 }
 
-/// Refuses a request for keys unless the ring is open, or the request is part of the restore.
-pub(super) fn require_open<S: NodeService>(api: &Api<S>, action: ApiAction, parts: &Parts) -> Result<(), ApiError> {
+/// Refuses a request for keys unless the ring is open, or the request is part of the restore. `may_be_retry` says
+/// whether it has an idempotency key.
+pub(super) fn require_open<S: NodeService>(
+    api: &Api<S>,
+    action: ApiAction,
+    parts: &Parts,
+    may_be_retry: bool,
+) -> Result<(), ApiError> {
     match api.node.is_closed() {
         Some(false) => Ok(()),
         Some(true) if is_restore_request(parts) => api.shared.access.require(Role::Admin, &parts.headers).map(drop),
         Some(true) => Err(ApiError::new(RESTORING, "it serves no client until its backup is loaded")
             .with_hint("try again later; if the restore was interrupted, see: kvctl cluster status")),
         // A closed ring could otherwise arrive while the request's body is read.
-        None => Err(outcome::record_failure(api, action.operation(), &FailedOperation::NO_RING)),
+        None => {
+            let mut failed = FailedOperation::NO_RING;
+            // Another node may have applied the first attempt.
+            failed.failure.may_be_applied = may_be_retry;
+            Err(outcome::record_failure(api, action.operation(), &failed))
+        }
     }
 }
 

@@ -153,8 +153,9 @@ impl<S: NodeService> Api<S> {
         // A request that renews or releases a lock gets priority over the token's other requests.
         let is_lock_upkeep = is_lease_request(action, &parts, body.size_hint().upper());
         let mut caller = self.authorize_caller(action, &mut parts, is_lock_upkeep, session)?;
-        if action.is_on_keys() {
-            super::restore::require_open(self, action, &parts)?;
+        // A batch is checked later, because its idempotency keys are in its body.
+        if action.is_on_keys() && !matches!(action, ApiAction::Batch) {
+            super::restore::require_open(self, action, &parts, super::idempotency_key::is_in(&parts.headers))?;
         }
         *replica_header = super::locate::replica_header(&self.node, action, &parts);
         // This gate has no limit. It only counts the key requests in flight.

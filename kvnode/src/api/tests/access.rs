@@ -33,6 +33,27 @@ async fn closed_cluster_serves_only_the_restore_of_an_admin() {
 }
 
 #[tokio::test]
+async fn node_without_a_ring_does_not_report_a_retry_as_not_applied() {
+    let node = FakeNode::default();
+    node.state.lock().has_no_ring = true;
+    let api = api(&node, Limits::default());
+    let status = async |line: &str, headers: &[(&str, &str)], fields: &str| {
+        let body = format!(r#"{{"operations":[{{"op":"put","key":"k","value":""{fields}}}]}}"#);
+        send_request(&api, line, headers, body).await.status.as_u16()
+    };
+
+    for line in ["PUT /v1/kv/k", "DELETE /v1/kv/k", "POST /v1/kv/k?op=increment"] {
+        assert_eq!(
+            [status(line, &[], "").await, status(line, &[("kv-operation", "job-1")], "").await],
+            [503, 504],
+            "{line}"
+        );
+    }
+    assert_eq!(status("POST /v1/batch", &[], "").await, 503);
+    assert_eq!(status("POST /v1/batch", &[], r#","if_none_match":"*","operation":"job-1""#).await, 504);
+}
+
+#[tokio::test]
 async fn prefix_token_is_limited_to_its_keys() {
     let api = api(&FakeNode::default(), Limits::default());
     let shop = format!("Bearer {}", limited_token().secret_text());

@@ -43,6 +43,7 @@ pub(super) struct FakeState {
     keys: BTreeMap<Key, Record>,
     stamps: u64,
     pub(super) is_closed: bool,
+    pub(super) has_no_ring: bool,
     /// The failure of every data operation, and whether the operation may have been applied.
     pub(super) failure: Option<(FailureKind, bool)>,
     /// Number of operations that succeed before the disk is reported full.
@@ -317,7 +318,8 @@ impl NodeService for FakeNode {
     }
 
     fn is_closed(&self) -> Option<bool> {
-        Some(self.state.lock().is_closed)
+        let state = self.state.lock();
+        (!state.has_no_ring).then_some(state.is_closed)
     }
 
     async fn open(&self) -> Result<Option<EpochNumber>, String> {
