@@ -257,6 +257,14 @@ impl<M: OperationMachine> InFlightOperation<M> {
 
 impl<M: OperationMachine> OperationCallbacks for InFlightOperation<M> {
     fn on_event(self: Arc<Self>, event: QuorumEvent, outbox: &mut Outbox) {
+        // A call to a peer times out at the deadline too, on another timer. The error must not depend on which is first.
+        if let QuorumEvent::Unreached { may_have_acted: true, .. } = event {
+            let now = clock::monotonic_now();
+            if now >= self.target.options.deadline {
+                return self.on_due(now, outbox);
+            }
+        }
+
         if let QuorumEvent::Reply { from, reply: ReplicaReply::Refused(refusal), .. } = &event {
             self.target.coordinator.record_refusal(*refusal);
             if *refusal == ReplicaRefusal::DiskFull {

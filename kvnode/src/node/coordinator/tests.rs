@@ -175,10 +175,10 @@ async fn a_batch_passes_a_paused_replica_and_shutdown_waits_for_its_hints() {
     write_all(node, |_| Some(value(1)), options()).await;
     // The client of this write goes away at once.
     assert!(node.put(key(100), value(1), options()).now_or_never().is_none());
-    let (other, last) = (&nodes[2].node.groups, key(100));
-    let partition = other.replica.ring().expect("a ring").partition_of(&last);
-    eventually(|| other.parts.storage.latest_version(partition, &last).is_ok_and(|version| version.is_value)).await;
-    let parts = &node.groups.parts;
+    // The coordinator stores its own copy once a peer has confirmed. Before that, shutdown would fail the put.
+    let (parts, last) = (&node.groups.parts, key(100));
+    let partition = node.groups.replica.ring().expect("a ring").partition_of(&last);
+    eventually(|| parts.storage.latest_version(partition, &last).is_ok_and(|version| version.is_value)).await;
     assert_eq!(parts.tasks.shutdown(options().deadline).await, 0);
     parts.storage.close();
     assert_eq!(parts.storage.hint_counts().get(&paused).map(|hints| hints.count), Some(101));
