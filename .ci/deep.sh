@@ -95,7 +95,8 @@ run() {
         KVSTORE_DEEP=1 tests --test it durability::
         ;;
     simulation) KVSTORE_DEEP=1 KVSTORE_SIMULATION_SEEDS=$(size 3000) tests --lib apply::simulation ;;
-    repairs) KVSTORE_DEEP=1 tests --lib verify::tests::heal verify::tests::diagram verify::tests::traffic_matrix verify::tests::random_edits ;;
+    repairs) KVSTORE_DEEP=1 tests --lib verify::tests::heal verify::tests::diagram verify::tests::traffic_matrix verify::tests::random_edits \
+        verify::tests::denied_reads verify::tests::worsening ;;
     histories) KVSTORE_DEEP=1 tests --test it linearizability:: conditional:: updates:: ;;
     soak) KVSTORE_SOAK_SECONDS=$(size 600) tests --test it load_causes_no_false_deaths ;;
     kvsim)

@@ -9,6 +9,7 @@ watchers_receive_every
 storage::tests::bit_flips::
 storage::tests::power_cut::
 verify::tests::heal::
+verify::tests::denied_reads::
 apply::simulation::
 plan::tests::properties::
 terraform::adoption::

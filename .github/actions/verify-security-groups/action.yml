@@ -16,6 +16,9 @@ inputs:
   strict:
     description: Whether to fail for what the plan does not show, such as the groups of other stacks.
     default: "false"
+  allow-missing-units:
+    description: Whether to pass although some units of Terragrunt left no plan.
+    default: "false"
   name:
     description: The stack's name. Each name has its own comment. The default is the plan's path.
     default: ""
@@ -53,6 +56,7 @@ runs:
         INPUT_POLICY: ${{ inputs.policy }}
         INPUT_FAIL_ON: ${{ inputs.fail-on }}
         INPUT_STRICT: ${{ inputs.strict }}
+        INPUT_ALLOW_MISSING_UNITS: ${{ inputs.allow-missing-units }}
         INPUT_NAME: ${{ inputs.name }}
         INPUT_COMMENT: ${{ inputs.comment }}
         INPUT_CODE_SCANNING: ${{ inputs.code-scanning }}

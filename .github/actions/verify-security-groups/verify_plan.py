@@ -124,8 +124,7 @@ def run_kvctl(kvctl: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
         for flag, name in (("source-dir", "source-dir"), ("file", "policy"))
         if setting(name)
     ]
-    if switch("strict"):
-        command.append("--strict")
+    command += [f"--{name}" for name in ("strict", "allow-missing-units") if switch(name)]
     # For a binary plan, kvctl starts Terraform and its providers, which have no use for the token.
     environment = {name: value for name, value in os.environ.items() if name != "INPUT_TOKEN"}
     return subprocess.run(command, env=environment, capture_output=True, encoding="utf-8", check=False)

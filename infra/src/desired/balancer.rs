@@ -54,6 +54,7 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         tls_policy: network.draft().tls_policy.clone(),
         certificate,
         default_status: Some(404),
+        forwards_by_default: false,
     };
     let listener = list.add_by_content(Spec::Listener(listener), Vec::new());
 
@@ -62,6 +63,7 @@ pub(super) fn add(list: &mut ResourceList<'_>) {
         priority: 1,
         paths: FORWARDED_PATHS.map(str::to_owned).into(),
         target_group: Some(target_group_key().into()),
+        forwards_otherwise: false,
     };
     list.add_by_content(Spec::ListenerRule(rule), Vec::new());
 }

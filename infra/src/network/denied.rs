@@ -30,7 +30,7 @@ pub(crate) struct DeniedTraffic {
     pub packets: ProtocolPorts,
     pub reason: String,
     /// The row as it was written, with its exceptions.
-    row: DeniedRow,
+    pub row: DeniedRow,
     /// The row's position in `denied`.
     index: usize,
 }

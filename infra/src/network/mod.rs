@@ -326,7 +326,7 @@ impl Network {
 
     /// The name of the bucket that holds the Terraform states of the project's clusters in this region.
     #[must_use]
-    pub(crate) fn state_bucket(&self, account: &str) -> String {
+    pub fn state_bucket(&self, account: &str) -> String {
         format!("{}-terraform-state-{account}-{}", self.draft().project, self.region())
     }
 

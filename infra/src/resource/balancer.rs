@@ -141,11 +141,15 @@ pub struct Listener {
     pub certificate: Reference,
     /// The status for requests that match no rule; `None` if the default action is not a fixed response.
     pub default_status: Option<u16>,
+    /// Whether the default action forwards. It distinguishes the listeners without a `default_status`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forwards_by_default: bool,
 }
 
 impl SpecModel for Listener {
     fn fields(&self) -> Vec<SpecField> {
-        let Self { load_balancer, port, protocol, tls_policy, certificate, default_status } = self;
+        let Self { load_balancer, port, protocol, tls_policy, certificate, default_status, forwards_by_default: _ } =
+            self;
         vec![
             force_new_field("load balancer", load_balancer),
             force_new_field("port", *port),
@@ -180,11 +184,14 @@ pub struct ListenerRule {
     pub paths: BTreeSet<String>,
     /// `None` if the action is not a plain forward.
     pub target_group: Option<Reference>,
+    /// Whether a rule without a `target_group` forwards all the same: to several groups, or after another action.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forwards_otherwise: bool,
 }
 
 impl SpecModel for ListenerRule {
     fn fields(&self) -> Vec<SpecField> {
-        let Self { listener, priority, paths, target_group } = self;
+        let Self { listener, priority, paths, target_group, forwards_otherwise: _ } = self;
         vec![
             force_new_field("listener", listener),
             force_new_field("priority", *priority),

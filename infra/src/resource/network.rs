@@ -154,6 +154,21 @@ pub enum RouteTarget {
     Other(String),
 }
 
+impl RouteTarget {
+    const PROPAGATED_SUFFIX: &str = " (propagated)";
+
+    /// The target of a route that this VPN gateway propagates.
+    #[must_use]
+    pub fn propagated(gateway: &str) -> Self {
+        Self::Other(format!("{gateway}{}", Self::PROPAGATED_SUFFIX))
+    }
+
+    #[must_use]
+    pub fn is_propagated(&self) -> bool {
+        matches!(self, Self::Other(id) if id.ends_with(Self::PROPAGATED_SUFFIX))
+    }
+}
+
 /// One entry of a route table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {

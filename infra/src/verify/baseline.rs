@@ -1,22 +1,20 @@
 //! Baselines record known findings. These are still reported, but only new findings affect the verdict.
 //!
 //! A baseline lists fingerprints, which contain no cloud ids. Entries that no longer match a finding are reported, so
-//! that the baseline can shrink. Findings that can grow under one fingerprint are also matched by their packets. The
-//! caller does the file I/O.
+//! that the baseline can shrink. Findings that can get worse under one fingerprint are also matched by their `extent`.
+//! The caller does the file I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::admission;
 use super::exposure::coverage::BaselineGrants;
+use super::extent::Lines;
 use super::finding::{Finding, FindingAcceptance, FindingStatus, VerifyReport};
 use super::waive;
 
-/// The version of a file that has only fingerprints.
-pub const FORMAT: u32 = 1;
-/// The version of a file that also has packets.
-const FORMAT_WITH_PACKETS: u32 = 2;
+/// The version of the file. Version 1 has only fingerprints, and version 2 also has inbound packets.
+pub const FORMAT: u32 = 3;
 /// The file size limit: about 40 000 findings with their packets.
 pub const MAX_BYTES: usize = 16 * 1024 * 1024;
 
@@ -29,9 +27,12 @@ pub struct Baseline {
     /// The creation time, as RFC 3339 in UTC.
     pub taken: String,
     pub fingerprints: BTreeSet<String>,
-    /// The ports and sources of each finding that can grow, by fingerprint.
+    /// The ports and peers of each finding that can grow, by fingerprint.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub packets: BTreeMap<String, BTreeSet<String>>,
+    /// The other observed values of such findings, by fingerprint.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub values: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// The reason why a baseline could not be parsed.
@@ -39,9 +40,7 @@ pub struct Baseline {
 pub enum BaselineError {
     #[error("the baseline has {bytes} bytes; the limit is {MAX_BYTES}")]
     TooLong { bytes: usize },
-    #[error(
-        "the baseline has format {format}, but this kvctl reads formats {FORMAT} and {FORMAT_WITH_PACKETS}; write a new baseline"
-    )]
+    #[error("the baseline has format {format}, but this kvctl reads formats 1 to {FORMAT}; write a new baseline")]
     OtherFormat { format: u32 },
     #[error("this is not a baseline file")]
     Unreadable {
@@ -62,34 +61,33 @@ pub struct BaselineComparison {
 }
 
 impl Baseline {
-    /// Records a report's findings, except undetermined ones and expired waivers. `taken` is the current time.
+    /// Records a report's findings, except undetermined ones and expired waivers. `taken` is the current time. Masks
+    /// stand for the observed values that show one of the `sensitive` texts.
     #[must_use]
-    pub fn of(report: &VerifyReport, taken: &str) -> Self {
-        let recorded = report
-            .findings
-            .iter()
-            .filter(|finding| finding.status == FindingStatus::Fail && finding.id != waive::EXPIRED.id);
-        let mut packets: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for finding in recorded.clone() {
-            let exposed = finding.traffic.as_ref().map(|traffic| &traffic.records);
-            let admitted = finding.admission.as_ref().and_then(|admission| admission.records.as_ref());
-            // An empty list is written too, because an entry without a list accepts any packets.
-            if let Some(records) = exposed.or(admitted) {
-                packets.entry(finding.fingerprint.clone()).or_default().extend(records.iter().cloned());
+    pub fn of(report: &VerifyReport, taken: &str, sensitive: &[String]) -> Self {
+        // A suppressed finding counts as soon as its cause is accepted.
+        let findings = report.findings.iter().chain(&report.suppressed);
+        let recorded = findings.filter(|one| one.status == FindingStatus::Fail && one.id != waive::EXPIRED.id);
+
+        let mut baseline = Self {
+            format: FORMAT,
+            taken: taken.to_owned(),
+            fingerprints: BTreeSet::new(),
+            packets: BTreeMap::new(),
+            values: BTreeMap::new(),
+        };
+        for Finding { fingerprint, traffic, extent, .. } in recorded {
+            baseline.fingerprints.insert(fingerprint.clone());
+            let packets = traffic.as_ref().map_or_else(|| extent.packet_lines(sensitive), |one| one.records.clone());
+            for (by_fingerprint, lines) in
+                [(&mut baseline.packets, packets), (&mut baseline.values, extent.value_lines(sensitive))]
+            {
+                if !lines.is_empty() {
+                    by_fingerprint.entry(fingerprint.clone()).or_default().extend(lines);
+                }
             }
         }
-
-        let fingerprints = recorded.map(|finding| finding.fingerprint.clone()).collect();
-        // A baseline without packets keeps the older format, which earlier releases can read.
-        let format = if packets.is_empty() { FORMAT } else { FORMAT_WITH_PACKETS };
-        Self { format, taken: taken.to_owned(), fingerprints, packets }
-    }
-
-    /// Replaces the recorded source blocks that are among these sensitive values with their masks.
-    pub fn mask_sources(&mut self, sensitive: &[String]) {
-        for records in self.packets.values_mut() {
-            *records = records.iter().map(|record| admission::mask_source(record, sensitive)).collect();
-        }
+        baseline
     }
 
     /// Serializes the baseline as pretty-printed JSON.
@@ -115,7 +113,7 @@ impl Baseline {
         let unreadable = |source| BaselineError::Unreadable { source };
         // Check the version first, because another version may have different fields.
         let Head { format } = serde_json::from_str(text).map_err(unreadable)?;
-        if format != FORMAT && format != FORMAT_WITH_PACKETS {
+        if !(1..=FORMAT).contains(&format) {
             return Err(BaselineError::OtherFormat { format });
         }
         serde_json::from_str(text).map_err(unreadable)
@@ -124,8 +122,8 @@ impl Baseline {
 
 /// Returns whether the baseline covers `finding`, and adds the entries that it matches to `used_fingerprints`.
 ///
-/// A finding about traffic can grow to more packets under the same fingerprint, so a listed fingerprint is not enough.
-/// The `grants`, which are the sets of packets that the baseline recorded, are applied to it and must cover it.
+/// A listed fingerprint is not enough, because the finding may have got worse. Its extent must be within the recorded
+/// one. For an exposure finding, the `grants`, which are the recorded sets of packets, must cover its packets too.
 fn match_finding(
     finding: &mut Finding,
     baseline: &Baseline,
@@ -137,19 +135,22 @@ fn match_finding(
         used_fingerprints.insert(finding.fingerprint.clone());
     }
 
-    // Earlier releases recorded no packets for these findings, and such an entry accepts any.
-    if let (Some(admission), Some(recorded)) = (&finding.admission, baseline.packets.get(&finding.fingerprint))
-        && is_listed
-        && finding.accepted.is_none()
-        && let Some(excess) = admission.excess_over(recorded)
-    {
-        finding.summary = format!("{}; {excess}", finding.summary);
-        finding.fix = format!("{}; if that traffic is intended, use --write-baseline again", finding.fix);
+    let matching = grants.matching(finding);
+    let entries = matching.iter().map(|(fingerprint, _)| *fingerprint).chain([finding.fingerprint.as_str()]);
+    let values: Lines = entries.filter_map(|entry| baseline.values.get(entry)).flatten().cloned().collect();
+    let packets = baseline.packets.get(&finding.fingerprint);
+
+    let lacks_packets = finding.traffic.is_some() && packets.is_none() && is_listed;
+    let excess = finding.extent.excess_over(packets.unwrap_or(&Lines::new()), &values);
+    if excess.is_some() || lacks_packets {
+        if is_listed && finding.accepted.is_none() {
+            explain_refusal(finding, baseline, excess.as_deref());
+        }
         return false;
     }
 
     let mut is_known = is_listed && finding.traffic.is_none();
-    for (fingerprint, grant) in grants.matching(finding) {
+    for (fingerprint, grant) in matching {
         let effect = grant.apply(finding);
         if effect.is_used {
             used_fingerprints.insert((*fingerprint).to_owned());
@@ -159,14 +160,23 @@ fn match_finding(
     is_known
 }
 
+/// Says in a finding why its entry in the baseline does not accept it.
+fn explain_refusal(finding: &mut Finding, baseline: &Baseline, excess: Option<&str>) {
+    let reason = excess.unwrap_or("the baseline does not record its ports and sources");
+    let cause = if baseline.format < FORMAT { "an earlier kvctl wrote the baseline and recorded less; " } else { "" };
+    finding.summary = format!("{}; {reason}", finding.summary);
+    finding.fix = format!("{}; {cause}if this is intended, use --write-baseline again", finding.fix);
+}
+
 /// Marks the findings that the baseline covers as accepted, and lists its stale entries, which match no finding.
 /// Findings that are already accepted keep their acceptance, and a baseline never accepts an expired waiver.
 #[must_use]
 pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison {
     let mut compared = BaselineComparison { report, known: 0, stale: Vec::new() };
-    let grants = BaselineGrants::of(&baseline.fingerprints, &baseline.packets);
+    let grants = BaselineGrants::of(&baseline.packets);
     let mut used_fingerprints = BTreeSet::new();
 
+    compared.report.include_suppressed();
     for finding in compared.report.findings.iter_mut().filter(|finding| finding.status == FindingStatus::Fail) {
         let is_known = match_finding(finding, baseline, &grants, &mut used_fingerprints);
         let is_expired_waiver = finding.id == waive::EXPIRED.id;
@@ -207,7 +217,7 @@ mod tests {
 
     #[test]
     fn baseline_accepts_only_known_findings() {
-        let baseline = Baseline::of(&report(false, true), "2026-01-01T00:00:00Z");
+        let baseline = Baseline::of(&report(false, true), "2026-01-01T00:00:00Z", &[]);
         let same = compare(report(false, true), &baseline);
         assert_eq!((same.report.verdict, same.known, same.stale.len()), (VerifyVerdict::Pass, 1, 0));
         assert_eq!(same.report.findings.len(), 1, "it is told all the same");
@@ -222,11 +232,11 @@ mod tests {
 
     #[test]
     fn baseline_round_trips_through_json() {
-        let baseline = Baseline::of(&report(false, false), "2026-01-01T00:00:00Z");
+        let baseline = Baseline::of(&report(false, false), "2026-01-01T00:00:00Z", &[]);
         let text = baseline.to_json().expect("a text");
         insta::assert_snapshot!(text, @r#"
         {
-          "format": 1,
+          "format": 3,
           "taken": "2026-01-01T00:00:00Z",
           "fingerprints": [
             "KV-S3-001/bucket/artifacts/versioned",
@@ -243,8 +253,8 @@ mod tests {
             ("", "this is not a baseline file"),
             ("{\"format\":1}", "this is not a baseline file"),
             (
-                "{\"format\":3,\"new\":0}",
-                "the baseline has format 3, but this kvctl reads formats 1 and 2; write a new baseline",
+                "{\"format\":4,\"new\":0}",
+                "the baseline has format 4, but this kvctl reads formats 1 to 3; write a new baseline",
             ),
         ] {
             assert_eq!(Baseline::parse(text).expect_err("refused").to_string(), expected, "{text}");

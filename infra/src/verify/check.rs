@@ -106,6 +106,13 @@ impl<'a> CheckContext<'a> {
         self.memo.reachability.get_or_init(|| Reachability::of(self.network, self.snapshot, self.desired, self.drift))
     }
 
+    /// Returns the prefixes of the checks in those of the topics that are being verified.
+    pub(super) fn check_prefixes(&self, topics: &[Topic]) -> Vec<String> {
+        let checks =
+            super::checks().filter(|check| topics.contains(&check.topic) && self.topics.contains(&check.topic));
+        checks.map(|check| format!("{}/", check.id)).collect()
+    }
+
     /// The desired resource of this kind and role.
     pub(super) fn resource(&self, kind: Kind, role: &str) -> Option<&'a DesiredResource> {
         self.desired.iter().find(|resource| resource.key.kind == kind && resource.key.role == role)
@@ -157,6 +164,8 @@ pub struct Check {
     pub kinds: &'static [Kind],
     /// The additional queries that must have succeeded.
     pub queries: &'static [SnapshotQuery],
+    /// The queries without which the check still runs, but cannot pass if AWS has denied one.
+    pub optional_queries: &'static [SnapshotQuery],
     pub run: CheckFn,
 }
 
@@ -173,6 +182,7 @@ impl Check {
             example: "",
             kinds,
             queries: &[],
+            optional_queries: &[],
             run,
         }
     }

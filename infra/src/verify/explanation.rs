@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::check::{Check, Topic};
 use super::defects::Defect;
+use super::extent::Extent;
 use super::finding::{Finding, FindingStatus, FindingSubject, Severity};
 use super::{checks, exposure, local, waive};
 
@@ -60,7 +61,8 @@ impl Explanation {
             accepted: None,
             location: None,
             traffic: None,
-            admission: None,
+            extent: Extent::default(),
+            suppressed_by: Vec::new(),
         }
     }
 }

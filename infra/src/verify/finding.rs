@@ -8,7 +8,7 @@ use std::fmt;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::admission::Admission;
+use super::extent::Extent;
 use crate::observed::ObservedResource;
 use crate::plan::MatchedResource;
 use crate::resource::{DesiredResource, Direction, Kind, ResourceKey};
@@ -175,9 +175,12 @@ pub struct Finding {
     /// The packets of an exposure finding. For an undetermined one they are the worst case, and so is its severity.
     #[serde(skip)]
     pub traffic: Option<Box<FindingTraffic>>,
-    /// The inbound traffic behind the finding, if that can grow under the same fingerprint.
+    /// What was observed, if that can get worse under the same fingerprint.
     #[serde(skip)]
-    pub admission: Option<Box<Admission>>,
+    pub extent: Extent,
+    /// The starts of the fingerprints of findings that would explain this one. It is left out while one of them counts.
+    #[serde(skip)]
+    pub suppressed_by: Vec<String>,
 }
 
 /// A line in a Terraform source file.
@@ -273,6 +276,21 @@ pub enum CheckOutcome {
     Skipped,
 }
 
+impl CheckOutcome {
+    /// Summarizes the findings of a check that ran. Informational findings do not fail it.
+    pub(super) fn of<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Self {
+        let mut outcome = Self::Pass;
+        for finding in findings {
+            match finding.status {
+                FindingStatus::Fail if finding.severity > Severity::Info => return Self::Fail,
+                FindingStatus::Fail => {}
+                FindingStatus::Unknown => outcome = Self::Unknown,
+            }
+        }
+        outcome
+    }
+}
+
 /// The result of one requested check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckResult {
@@ -302,12 +320,53 @@ pub struct VerifyReport {
     pub checks: Vec<CheckResult>,
     /// Sorted by descending severity, then by id and resource.
     pub findings: Vec<Finding>,
+    /// The findings that are left out because an unaccepted one explains them.
+    #[serde(skip)]
+    pub suppressed: Vec<Finding>,
 }
 
 impl VerifyReport {
-    /// Sorts the findings and recomputes the verdict. Accepted findings are ignored, and unknown ones are not. If no
-    /// check could run, the verdict is unknown.
+    /// Reports the suppressed findings whose causes are all below the severity that fails a run.
+    pub fn apply_threshold(&mut self, threshold: Severity) {
+        self.suppress(threshold.max(Severity::Low));
+        self.sort_and_set_verdict();
+    }
+
+    /// Lists the suppressed findings with the others, so that they can be accepted too. The caller must then call
+    /// [`Self::sort_and_update_verdict`].
+    pub(super) fn include_suppressed(&mut self) {
+        self.findings.append(&mut self.suppressed);
+    }
+
+    /// Leaves out the findings that an unaccepted one of at least this severity explains, and updates their checks.
+    fn suppress(&mut self, threshold: Severity) {
+        self.include_suppressed();
+        let counts =
+            |one: &&Finding| one.status == FindingStatus::Fail && one.accepted.is_none() && one.severity >= threshold;
+        let causes: Vec<String> = self.findings.iter().filter(counts).map(|one| one.fingerprint.clone()).collect();
+        let affected: BTreeSet<String> =
+            self.findings.iter().filter(|one| !one.suppressed_by.is_empty()).map(|one| one.id.clone()).collect();
+
+        let is_explained = |finding: &mut Finding| {
+            let explains = |cause: &String| finding.suppressed_by.iter().any(|start| cause.starts_with(start));
+            causes.iter().any(|cause| !cause.starts_with(&finding.id) && explains(cause))
+        };
+        self.suppressed = self.findings.extract_if(.., is_explained).collect();
+
+        for check in self.checks.iter_mut().filter(|check| affected.contains(&check.id)) {
+            let own: Vec<&Finding> = self.findings.iter().filter(|finding| finding.id == check.id).collect();
+            check.findings = own.len();
+            check.outcome = CheckOutcome::of(own);
+        }
+    }
+
+    /// Decides again which findings are suppressed, sorts the others and recomputes the verdict.
     pub(super) fn sort_and_update_verdict(&mut self) {
+        self.apply_threshold(Severity::Low);
+    }
+
+    /// Accepted findings are ignored, and unknown ones are not. If no check could run, the verdict is unknown.
+    fn sort_and_set_verdict(&mut self) {
         self.findings.sort_by(|left, right| {
             right
                 .severity

@@ -70,7 +70,8 @@ pub fn plan_repair<'f>(drift: &Plan, findings: impl IntoIterator<Item = &'f Find
 /// operator may have accepted the group.
 fn detaches_cause(step: &PlanStep, finding: &Finding) -> bool {
     let StepAction::Update { id, changes, .. } = &step.action else { return false };
-    finding.id == "KV-SG-025" && *id == finding.resource.id && changes.iter().any(|change| change.field == "groups")
+    let is_about_extra_group = ["KV-SG-025", "KV-SG-026"].contains(&finding.id.as_str());
+    is_about_extra_group && *id == finding.resource.id && changes.iter().any(|change| change.field == "groups")
 }
 
 fn has_step(plan: &Plan, step: &PlanStep) -> bool {
@@ -78,10 +79,13 @@ fn has_step(plan: &Plan, step: &PlanStep) -> bool {
 }
 
 /// Returns one `check/item` entry per item of each finding in which forbidden traffic passes. A finding that merely
-/// shrinks therefore adds no new entry.
+/// shrinks therefore adds no new entry. Neither does one that another could explain, because it appears when that one
+/// is repaired.
 #[must_use]
 pub fn open_paths<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> BTreeSet<String> {
-    let passes = |finding: &&Finding| finding.witness.as_ref().is_some_and(|witness| witness.passes);
+    let passes = |finding: &&Finding| {
+        finding.suppressed_by.is_empty() && finding.witness.as_ref().is_some_and(|witness| witness.passes)
+    };
     let items = |finding: &'f Finding| finding.things.iter().map(|item| format!("{}/{item}", finding.id));
     findings.into_iter().filter(passes).flat_map(items).collect()
 }
@@ -192,7 +196,8 @@ mod tests {
             things: vec!["one".to_owned()],
             location: None,
             traffic: None,
-            admission: None,
+            extent: crate::verify::extent::Extent::default(),
+            suppressed_by: Vec::new(),
             accepted: None,
         }
     }

@@ -5,7 +5,6 @@
 //! uses the planner's differences. What could not be read is unknown, never a pass. This module does not call AWS or
 //! fix anything.
 
-pub mod admission;
 pub mod baseline;
 pub mod check;
 mod checks;
@@ -13,6 +12,7 @@ mod defects;
 pub mod diagram;
 pub mod explanation;
 pub mod exposure;
+pub mod extent;
 pub mod finding;
 pub mod fix;
 mod layers;
@@ -37,10 +37,8 @@ pub(crate) use layers::paths::{NetworkLayer, ReachabilityRow};
 
 use self::check::{Check, CheckContext, FindingCache, Topic};
 use self::defects::UndeterminedReason;
-use self::finding::{
-    CheckOutcome, CheckResult, Finding, FindingStatus, FindingSubject, Severity, VerifyReport, VerifyVerdict,
-};
-use self::snapshot::Snapshot;
+use self::finding::{CheckOutcome, CheckResult, Finding, FindingSubject, VerifyReport, VerifyVerdict};
+use self::snapshot::{Snapshot, SnapshotQuery, UnseenQuery};
 use crate::network::Network;
 use crate::observed::ObservedCluster;
 use crate::plan::{Plan, ResourceComparison};
@@ -95,7 +93,7 @@ pub fn verify(
 
     trace_witnesses(&context, &mut findings);
 
-    let mut report = VerifyReport { verdict: VerifyVerdict::Pass, checks: results, findings };
+    let mut report = VerifyReport { verdict: VerifyVerdict::Pass, checks: results, findings, suppressed: Vec::new() };
     report.sort_and_update_verdict();
     report
 }
@@ -160,27 +158,13 @@ fn run(check: &Check, context: &CheckContext<'_>) -> (CheckOutcome, Vec<Finding>
     if lacks_data {
         return (CheckOutcome::Skipped, Vec::new());
     }
-    let findings = checks::run(check, context);
-    (outcome_of(&findings), findings)
-}
-
-fn outcome_of(findings: &[Finding]) -> CheckOutcome {
-    if findings.iter().any(|finding| finding.status == FindingStatus::Fail && finding.severity > Severity::Info) {
-        CheckOutcome::Fail
-    } else if findings.iter().any(|finding| finding.status == FindingStatus::Unknown) {
-        CheckOutcome::Unknown
-    } else {
-        CheckOutcome::Pass
-    }
+    let mut findings = checks::run(check, context);
+    findings.extend(denied_query_findings(check, check.optional_queries, context));
+    (CheckOutcome::of(&findings), findings)
 }
 
 /// Returns an unknown finding for each input of the check that could not be observed.
 fn unobserved_input_findings(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    let finding = |action: &str, reason: UndeterminedReason<'_>| {
-        let resource = FindingSubject { kind: None, id: action.to_owned(), name: String::new() };
-        check.finding(resource, &[format!("unseen/{action}")], &reason)
-    };
-
     let mut findings = Vec::new();
     for unseen in &context.snapshot.observed.unseen {
         if unseen.kinds.iter().any(|kind| check.kinds.contains(kind)) {
@@ -189,14 +173,22 @@ fn unobserved_input_findings(check: &Check, context: &CheckContext<'_>) -> Vec<F
             } else {
                 UndeterminedReason::NotYet { reason: &unseen.reason }
             };
-            findings.push(finding(&unseen.action, reason));
+            findings.push(unseen_finding(check, &unseen.action, &reason));
         }
     }
-    for unseen in &context.snapshot.surroundings.unseen {
-        if check.queries.contains(&unseen.query) {
-            let reason = UndeterminedReason::Refused { action: &unseen.action, reason: &unseen.reason };
-            findings.push(finding(&unseen.action, reason));
-        }
-    }
+    findings.extend(denied_query_findings(check, check.queries, context));
     findings
+}
+
+fn denied_query_findings(check: &Check, queries: &[SnapshotQuery], context: &CheckContext<'_>) -> Vec<Finding> {
+    let denied = context.snapshot.surroundings.unseen.iter().filter(|unseen| queries.contains(&unseen.query));
+    let finding = |UnseenQuery { action, reason, .. }: &UnseenQuery| {
+        unseen_finding(check, action, &UndeterminedReason::Refused { action, reason })
+    };
+    denied.map(finding).collect()
+}
+
+fn unseen_finding(check: &Check, action: &str, reason: &UndeterminedReason<'_>) -> Finding {
+    let resource = FindingSubject { kind: None, id: action.to_owned(), name: String::new() };
+    check.finding(resource, &[format!("unseen/{action}")], reason)
 }

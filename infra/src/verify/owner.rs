@@ -90,8 +90,8 @@ pub fn find_traffic_obstacles(network: &Network, owners: &[ObservedResource]) ->
 
 /// Whether `up` accepts this obstacle with a warning.
 fn only_warns(obstacle: &PathObstacle) -> bool {
-    let is_route_back_from_nat =
-        obstacle.place == Place::BeforeNat && !matches!(obstacle.cause, Cause::Acl(..) | Cause::Unread);
+    let is_route_back_from_nat = obstacle.place == Place::BeforeNat
+        && !matches!(obstacle.cause, Cause::Acl(..) | Cause::Unread | Cause::UnreadList);
     is_route_back_from_nat || matches!(obstacle.cause, Cause::DeadGateway(_))
 }
 
@@ -103,7 +103,12 @@ pub(super) fn hindered_flows(network: &Network, delivery: &Delivery) -> Vec<Hind
     let mut suspects: Vec<PathObstacle> = of_owner.filter_map(|obstacle| obstacle.within(&required)).collect();
     suspects.sort_by_key(|obstacle| {
         let nat = Some(obstacle.place).filter(|place| matches!(place, Place::BeforeNat | Place::AfterNat));
-        (nat, !matches!(obstacle.cause, Cause::Acl(..) | Cause::Unread), obstacle.place, obstacle.leg != Leg::Request)
+        (
+            nat,
+            !matches!(obstacle.cause, Cause::Acl(..) | Cause::Unread | Cause::UnreadList),
+            obstacle.place,
+            obstacle.leg != Leg::Request,
+        )
     });
 
     let hindered = flows.into_iter().map(|flow| HinderedFlow { obstacles: flow.meets(&suspects), flow });

@@ -62,6 +62,22 @@ pub enum SnapshotQuery {
     Neighbours,
     /// The query for the health of the load balancer's registered targets.
     TargetHealth,
+    /// The target groups in the VPC that are not the cluster's, and their targets.
+    TargetGroups,
+    /// The policies of the cluster's buckets, and the settings of its state buckets.
+    Buckets,
+}
+
+impl SnapshotQuery {
+    pub const ALL: [Self; 7] = [
+        Self::Interfaces,
+        Self::PrefixLists,
+        Self::Groups,
+        Self::Neighbours,
+        Self::TargetHealth,
+        Self::TargetGroups,
+        Self::Buckets,
+    ];
 }
 
 /// The results of the verification-only queries. Each is `None` if the source lacks the data, as Terraform files do.
@@ -78,6 +94,10 @@ pub struct Surroundings {
     pub neighbours: Option<ForeignNetworkResources>,
     /// AWS's health state for each target, by the `Found::id` of its registration.
     pub target_health: Option<BTreeMap<String, String>>,
+    /// The target groups in the VPC that are not the cluster's.
+    pub target_groups: Option<Vec<ForeignTargetGroup>>,
+    /// The cluster's buckets that exist, including its state buckets.
+    pub buckets: Option<Vec<BucketAccess>>,
     /// IPv6 blocks of the network.
     pub vpc_ipv6: Vec<IpNet>,
     /// The queries that AWS denied.
@@ -126,6 +146,29 @@ pub struct ForeignSecurityGroup {
     pub rules: BTreeMap<String, SecurityGroupRule>,
 }
 
+/// A target group that does not belong to the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignTargetGroup {
+    pub arn: String,
+    pub name: String,
+    /// The names of the load balancers that forward to it.
+    pub balancers: Vec<String>,
+    /// The instance id or address of each target, and its port.
+    pub targets: Vec<(String, u16)>,
+}
+
+/// The settings that decide who else can reach a bucket.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketAccess {
+    /// The bucket's purpose, such as `backups` or `state`.
+    pub role: String,
+    pub name: String,
+    /// The bucket policy as JSON, if it has one.
+    pub policy: Option<String>,
+    /// `None` for a bucket that is among the observed resources, which have this setting.
+    pub blocks_public_access: Option<bool>,
+}
+
 /// The VPC's subnets, route tables and ACLs that do not belong to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ForeignNetworkResources {
@@ -138,6 +181,10 @@ pub struct ForeignNetworkResources {
     /// The routes, by destination, of each subnet that is associated with a foreign table. Keyed by subnet id. Subnets
     /// without an association use the main table and are not listed.
     pub tables: BTreeMap<String, BTreeMap<String, RouteTarget>>,
+    /// The routes that a VPN gateway propagates into the cluster's own tables, by table id and destination. The planner
+    /// never sees them, because they cannot be deleted.
+    #[serde(default)]
+    pub propagated: BTreeMap<String, BTreeMap<String, RouteTarget>>,
     /// The entries of the default ACL and other foreign ACLs, by ACL id.
     pub lists: BTreeMap<String, Vec<SnapshotAclEntry>>,
 }
@@ -200,7 +247,20 @@ impl Surroundings {
             SnapshotQuery::Groups => self.groups.is_some(),
             SnapshotQuery::Neighbours => self.neighbours.is_some(),
             SnapshotQuery::TargetHealth => self.target_health.is_some(),
+            SnapshotQuery::TargetGroups => self.target_groups.is_some(),
+            SnapshotQuery::Buckets => self.buckets.is_some(),
         }
+    }
+
+    /// Whether a load balancer other than the cluster's may be in the VPC. Every one has interfaces there.
+    #[must_use]
+    pub(crate) fn may_have_foreign_balancer(&self, observed: &ObservedCluster) -> bool {
+        let is_foreign_balancer = |interface: &Interface| {
+            let is_own = |own: &ObservedResource| interface.description.starts_with(&format!("ELB app/{}/", own.name));
+            let is_balancer = interface.description.starts_with("ELB ") || interface.kind.ends_with("load_balancer");
+            is_balancer && !observed.of(Kind::LoadBalancer).any(is_own)
+        };
+        self.interfaces.as_ref().is_none_or(|interfaces| interfaces.iter().any(is_foreign_balancer))
     }
 
     /// Returns the error if this query was denied.

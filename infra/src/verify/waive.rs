@@ -22,6 +22,7 @@ pub(crate) const EXPIRED: Check = Check {
     example: "the waiver of KV-EC2-005 for instance/a1 expired on 2026-12-31: larger until the migration is over",
     kinds: &[],
     queries: &[],
+    optional_queries: &[],
     run: |_, _| Vec::new(),
 };
 
@@ -57,6 +58,7 @@ pub fn apply(report: VerifyReport, waivers: &[Waiver], today: &str) -> Result<Wa
 
     let (valid, expired): (Vec<&Waiver>, Vec<&Waiver>) = waivers.iter().partition(|waiver| day <= waiver.until);
     let mut waived = WaivedReport { report, waived: 0, expired: Vec::new(), unused: Vec::new() };
+    waived.report.include_suppressed();
     for waiver in valid {
         apply_waiver(waiver, &mut waived);
     }

@@ -156,7 +156,9 @@ pub(crate) async fn discover(_: &Session, _: &[String]) -> Result<Vec<ListedClus
 
 pub(crate) async fn refresh_credentials(_: &Session, _: &AwsTarget) {}
 
-pub(crate) async fn refresh_specification(_: &Session, _: &ClusterRequest) {}
+pub(crate) async fn refresh_specification(_: &Session, _: &ClusterRequest) -> Result<(), CommandError> {
+    Err(unavailable())
+}
 
 pub(crate) fn restore_session(_: &Session, _: &ClusterRequest) -> Result<(String, Session), CommandError> {
     Err(unavailable())

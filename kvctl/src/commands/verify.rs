@@ -100,6 +100,9 @@ pub struct VerifyArgs {
     /// Report what a plan does not show as unknown: security groups of other stacks, and rules that -target may have left out
     #[arg(long, requires = "any_groups_or_file")]
     pub strict: bool,
+    /// Accept a partial Terragrunt run, in which some units left no plan
+    #[arg(long, requires = "any_groups_or_file")]
+    pub allow_missing_units: bool,
     /// Region for --all-groups [default: from the file, AWS_REGION or the profile]
     #[arg(long, requires = "all_groups")]
     pub region: Option<String>,
@@ -230,6 +233,7 @@ async fn observe_and_report(
         source_dir: verify.source_dir.clone(),
         suggests_clusters: verify.suggests_clusters,
         strict: verify.strict,
+        allow_missing_units: verify.allow_missing_units,
         region: verify.region.clone(),
     };
 

@@ -3,6 +3,7 @@
 //! The plan is one that Terraform made. Its configuration lies in a subdirectory of a repository.
 
 mod first_try;
+mod unchecked;
 
 use std::fs;
 

@@ -52,7 +52,7 @@ pub use s3::upload::Upload;
 pub use ssm::script::{MAX_OUTPUT, ScriptError, SsmScript};
 pub use ssm::session::{SessionOptions, SsmSession, is_not_connected};
 pub use ssm::shared_state::SharedStateStore;
-pub use surroundings::{read_group_inventory, take_snapshot};
+pub use surroundings::{StateBucketNames, read_group_inventory, take_snapshot};
 
 dispatch::table! {
     kinds(material) {

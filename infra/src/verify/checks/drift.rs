@@ -7,11 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::owners::{self, DriftOwner};
+use super::settings;
 use crate::observed::{ObservedResource, ResourceStatus};
 use crate::plan::{Blocker, ExtraResource, FieldDifference, MatchedResource};
 use crate::resource::{CLUSTER_TAG, DesiredResource, FieldValue, Kind, ROLE_TAG, Reference, ResourceKey, Spec};
 use crate::verify::check::{Check, CheckContext};
 use crate::verify::defects::ResourceDefect;
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, FindingSubject, Severity};
 
 /// The resource kinds that are deliberately retained when a cluster is taken down.
@@ -43,10 +45,15 @@ pub(super) fn check_drift(check: &Check, context: &CheckContext<'_>) -> Vec<Find
             findings.push(missing_finding(check, context, resource));
         }
     }
+    for (key, name, _, why) in name_conflicts(context) {
+        if is_this_check(owners::missing_resource_owner(key)) {
+            findings.push(name_taken_finding(check, key, name, why));
+        }
+    }
     findings.extend(changed_resource_findings(check, context).map(|(_, finding)| finding));
     for extra in extra_resources(context) {
         if is_this_check(owners::extra_resource_owner(extra.found.kind())) {
-            findings.push(extra_finding(check, extra));
+            findings.push(extra_finding(check, context, extra));
         }
     }
     findings
@@ -59,7 +66,7 @@ fn changed_resource_findings<'c>(
 ) -> impl Iterator<Item = (&'c MatchedResource<'c>, Finding)> {
     context.compared.kept.values().filter_map(|kept| {
         let changes = owned_changes(context, kept, &|owner| owner == DriftOwner::Check(check.id));
-        (!changes.is_empty()).then(|| (kept, changed_finding(check, kept, &changes)))
+        (!changes.is_empty()).then(|| (kept, changed_finding(check, context, kept, &changes)))
     })
 }
 
@@ -206,14 +213,30 @@ fn missing_finding(check: &Check, context: &CheckContext<'_>, resource: &Desired
     let Some(substitute) = substitute else { return finding };
     Finding {
         because: vec![substitute.found.id.clone()],
+        extent: settings::unwanted(context, substitute.found),
         // The substitute of a listener rule differs only in priority, and still forwards the same requests.
         severity: if key.kind == Kind::ListenerRule { Severity::Info } else { finding.severity },
         ..finding
     }
 }
 
+/// Reports a resource that was not checked, because a foreign one has its name. The check of tags says that too, but it
+/// is in another topic.
+fn name_taken_finding(check: &Check, key: &ResourceKey, name: &str, why: &str) -> Finding {
+    let subject = FindingSubject { kind: Some(key.kind), id: "(missing)".to_owned(), name: name.to_owned() };
+    let item = format!("{key}/foreign");
+    let finding = check.finding(subject, &[&item], &ResourceDefect::NameTaken { kind: key.kind, name, why });
+    let fix = "tag the resource as the cluster's, or rename it".to_owned();
+    Finding { fix, suppressed_by: vec![format!("KV-TAG-001/{item}")], ..finding }
+}
+
 /// Reports the fields in which an existing resource differs from the desired one.
-fn changed_finding(check: &Check, kept: &MatchedResource<'_>, changes: &[&FieldDifference]) -> Finding {
+fn changed_finding(
+    check: &Check,
+    context: &CheckContext<'_>,
+    kept: &MatchedResource<'_>,
+    changes: &[&FieldDifference],
+) -> Finding {
     let key = &kept.resource.key;
     let fields: Vec<String> = changes.iter().map(|change| change.field.replace(' ', "-")).collect();
     let fingerprint_item = format!("{key}/{}", fields.join("+"));
@@ -221,6 +244,7 @@ fn changed_finding(check: &Check, kept: &MatchedResource<'_>, changes: &[&FieldD
         because: vec![kept.found.id.clone()],
         desired: vec![key.clone()],
         severity: severity(check, key, changes),
+        extent: settings::changed(context, kept, changes),
         ..check.finding(FindingSubject::kept(kept), &[fingerprint_item], &ResourceDefect::Differs { kept, changes })
     }
 }
@@ -253,20 +277,21 @@ fn severity(check: &Check, key: &ResourceKey, changes: &[&FieldDifference]) -> S
 }
 
 /// Reports an unwanted resource. Volumes and parameters hold data, so they get their own text and a low severity.
-fn extra_finding(check: &Check, extra: &ExtraResource<'_>) -> Finding {
+fn extra_finding(check: &Check, context: &CheckContext<'_>, extra: &ExtraResource<'_>) -> Finding {
     let found = extra.found;
     let label = stable_label(extra);
     let key = ResourceKey::new(found.kind(), label.clone());
-    let (severity, defect) = match found.kind() {
+    let (severity, defect, extent) = match found.kind() {
         kind @ (Kind::Volume | Kind::Parameter) => {
-            (Severity::Low, ResourceDefect::ExtraWithData { kind, place: &label })
+            (Severity::Low, ResourceDefect::ExtraWithData { kind, place: &label }, Extent::default())
         }
-        kind => (check.severity, ResourceDefect::Extra { kind, place: &label }),
+        kind => (check.severity, ResourceDefect::Extra { kind, place: &label }, settings::unwanted(context, found)),
     };
     let because = vec![found.id.clone()];
     Finding {
         because,
         severity,
+        extent,
         ..check.finding(FindingSubject::named(found, &label), &[format!("{key}/extra")], &defect)
     }
 }

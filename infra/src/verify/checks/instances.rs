@@ -9,6 +9,7 @@ use super::drift::{check_drift, state_finding};
 use crate::resource::{Kind, ResourceKey, Spec};
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::ResourceDefect;
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, FindingSubject, Severity};
 use crate::verify::snapshot::SnapshotQuery;
 
@@ -46,17 +47,19 @@ fn check_secondary_public_addresses(check: &Check, context: &CheckContext<'_>) -
     let mut findings = Vec::new();
     for kept in context.compared.kept.values() {
         let Spec::Instance(instance) = &kept.found.spec else { continue };
-        // The check of instance attributes already reports an instance whose primary address is public.
-        if instance.public_address {
-            continue;
-        }
-
         let interfaces = context.snapshot.surroundings.interfaces.iter().flatten();
         for interface in interfaces.filter(|interface| interface.instance.as_ref() == Some(&kept.found.id)) {
             let Some(address) = interface.public else { continue };
+            // The check of instance attributes reports the primary interface.
+            if instance.public_address && interface.addresses.contains(&instance.address.into()) {
+                continue;
+            }
+
             let defect = ResourceDefect::PublicAddress { kept, address, interface: &interface.id };
             let because = vec![interface.id.clone()];
-            findings.push(Finding { because, ..state_finding(check, kept, "interface-address", &defect) });
+            let extent =
+                Extent::of_values(interface.addresses.first().map(|own| format!("a public address for {own}")));
+            findings.push(Finding { because, extent, ..state_finding(check, kept, "interface-address", &defect) });
         }
     }
     findings

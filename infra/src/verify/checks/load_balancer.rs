@@ -1,6 +1,6 @@
-//! The check of the targets' health, as the load balancer sees it.
+//! Checks the targets' health as the load balancer sees it, and finds other target groups that hold a node.
 //!
-//! An unhealthy target is not reported if another check reports the cause, such as a stopped instance or wrong
+//! An unhealthy target is suppressed if another check reports the cause, such as a stopped instance or wrong
 //! forwarding. `attributes` checks the load balancer's configuration.
 
 use super::drift::state_finding;
@@ -9,8 +9,10 @@ use crate::plan::MatchedResource;
 use crate::resource::{Kind, Reference, Spec};
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::ResourceDefect;
-use crate::verify::finding::{Finding, Severity};
-use crate::verify::snapshot::SnapshotQuery;
+use crate::verify::extent::Extent;
+use crate::verify::finding::{Finding, FindingSubject, Severity};
+use crate::verify::layers::hosts::{HostRole, HostState, find_hosts};
+use crate::verify::snapshot::{ForeignTargetGroup, SnapshotQuery};
 
 /// The resource kinds on the path to a target.
 const TARGET_PATH_KINDS: &[Kind] = &[
@@ -22,17 +24,30 @@ const TARGET_PATH_KINDS: &[Kind] = &[
     Kind::TargetRegistration,
 ];
 
-pub(super) const CHECKS: &[Check] = &[Check {
-    id: "KV-LB-011",
-    severity: Severity::High,
-    title: "every registered instance is healthy",
-    rationale: "The load balancer sends no traffic to an unhealthy target. If all targets are unhealthy, it uses all \
+pub(super) const CHECKS: &[Check] = &[
+    Check {
+        id: "KV-LB-011",
+        severity: Severity::High,
+        title: "every registered instance is healthy",
+        rationale: "The load balancer sends no traffic to an unhealthy target. If all targets are unhealthy, it uses all \
         of them and clients see errors.",
-    fix: "kvctl cluster status shows the node's health; kvctl logs shows the cause.",
-    example: "target registration kvstore-dev-target-nodes-a1-8080 is unhealthy",
-    queries: &[SnapshotQuery::TargetHealth],
-    ..Check::base(Topic::LoadBalancer, TARGET_PATH_KINDS, check_target_health)
-}];
+        fix: "kvctl cluster status shows the node's health; kvctl logs shows the cause.",
+        example: "target registration kvstore-dev-target-nodes-a1-8080 is unhealthy",
+        queries: &[SnapshotQuery::TargetHealth],
+        ..Check::base(Topic::LoadBalancer, TARGET_PATH_KINDS, check_target_health)
+    },
+    Check {
+        id: "KV-LB-012",
+        severity: Severity::High,
+        title: "no other target group holds a node",
+        rationale: "Another load balancer bypasses client_cidrs and the filter of paths. It can expose the admin API and \
+        the metrics, because the nodes admit the whole VPC.",
+        fix: "deregister the nodes from that target group; if it is intended, add a waiver",
+        example: "target group metrics serves the load balancer public, and holds port 9100 of node a1",
+        queries: &[SnapshotQuery::TargetGroups],
+        ..Check::base(Topic::LoadBalancer, &[Kind::Instance, Kind::TargetGroup], check_foreign_target_groups)
+    },
+];
 
 /// The state of a target to which no rule forwards.
 const UNUSED_STATE: &str = "unused";
@@ -47,21 +62,45 @@ fn check_target_health(check: &Check, context: &CheckContext<'_>) -> Vec<Finding
         let Spec::TargetRegistration(desired) = &kept.resource.spec else { continue };
         let Some(state) = health.get(&kept.found.id).filter(|state| *state != "healthy") else { continue };
         // AWS calls a target unused if no listener forwards to its target group.
-        let is_cause_reported = target_group_drifted
-            || (state == UNUSED_STATE && forwarding_drifted)
-            || !is_running(context, &desired.instance);
-        if is_cause_reported {
-            continue;
-        }
+        let causes: &[Topic] = if !is_running(context, &desired.instance) {
+            &[Topic::Instances, Topic::Cluster]
+        } else if target_group_drifted || (state == UNUSED_STATE && forwarding_drifted) {
+            &[Topic::LoadBalancer]
+        } else {
+            &[]
+        };
 
         let awaits_first_health_check = state == "initial";
         let severity = if awaits_first_health_check { Severity::Low } else { check.severity };
         findings.push(Finding {
             severity,
+            suppressed_by: context.check_prefixes(causes),
             ..state_finding(check, kept, "unhealthy", &ResourceDefect::Unhealthy { kept, state })
         });
     }
     findings
+}
+
+fn check_foreign_target_groups(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
+    let mut nodes = find_hosts(context.network, context.snapshot);
+    nodes.retain(|host| host.role == HostRole::Node && host.state != HostState::Missing);
+    let describe_target = |(target, port): &(String, u16)| {
+        let has_address = |address: &ipnet::IpNet| target.parse() == Ok(address.addr());
+        let node = nodes.iter().find(|node| node.id == *target || node.addresses.iter().any(has_address))?;
+        Some(format!("port {port} of {}", node.name))
+    };
+
+    let finding = |group: &ForeignTargetGroup| {
+        let targets: Vec<String> = group.targets.iter().filter_map(describe_target).collect();
+        let balancers = group.balancers.iter().map(|name| format!("the load balancer {name}"));
+        let extent = Extent::of_values(targets.iter().cloned().chain(balancers));
+
+        let subject = FindingSubject { kind: None, id: group.arn.clone(), name: group.name.clone() };
+        let finding =
+            check.finding(subject, &[&group.name], &ResourceDefect::ForeignTargets { group, targets: &targets });
+        (!targets.is_empty()).then_some(Finding { extent, ..finding })
+    };
+    context.snapshot.surroundings.target_groups.iter().flatten().filter_map(finding).collect()
 }
 
 /// Whether anything of these kinds is missing or differs in more than its tags.

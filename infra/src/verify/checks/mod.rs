@@ -1,9 +1,11 @@
 //! All checks, by topic. A new check is a row in its topic's table, plus a function unless plan differences reveal it.
 //!
 //! `attributes` holds the topics that need only rows. `drift` finds the differences, and `owners` assigns each to a
-//! check. Checks produce no text; they return a variant of `defects`.
+//! check. `settings` describes them for a baseline. Checks produce no text;
+//! they return a variant of `defects`.
 
 mod attributes;
+mod buckets;
 mod cluster;
 mod drift;
 mod instances;
@@ -13,6 +15,7 @@ mod network;
 mod owners;
 pub(super) mod reachability;
 mod routes;
+mod settings;
 mod sg_rules;
 mod tags;
 pub(super) mod vpc_owner;
@@ -35,6 +38,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Check> {
         attributes::LOAD_BALANCER,
         load_balancer::CHECKS,
         attributes::BUCKETS,
+        buckets::CHECKS,
         attributes::INSTANCES,
         instances::CHECKS,
         cluster::CHECKS,

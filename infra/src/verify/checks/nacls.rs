@@ -12,6 +12,7 @@ use crate::network::MAX_ACL_ENTRIES;
 use crate::resource::{Direction, Kind, ResourceKey};
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::AclDefect;
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, FindingSubject, Severity, Witness};
 use crate::verify::layers::acls::{AccessList, ResolvedAclEntry, acl_of_subnet};
 use crate::verify::layers::flows::{self, SubnetTier, subtract_cidrs};
@@ -142,47 +143,43 @@ fn check_blocked_requests(check: &Check, context: &CheckContext<'_>) -> Vec<Find
         let packet = familiar_witness(context.network, &blocked)?;
         let fingerprint_suffix = format!("/{}", service_label(&packet));
         let finding = blocked_finding(check, context, acl, direction, packet, &fingerprint_suffix);
-        Some(Finding { desired: acl.repair_keys(lookup, direction, &blocked), ..finding })
+        let extent = Extent::of_packets(direction, &blocked);
+        Some(Finding { desired: acl.repair_keys(lookup, direction, &blocked), extent, ..finding })
     })
 }
 
-/// Reports blocked replies, unless the ACL also blocks requests in that direction, which is reported instead.
+/// Reports blocked replies. Blocked requests in the same direction suppress the finding.
 fn check_blocked_replies(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     for_each_drifted_acl(context, |lookup, acl, direction| {
         let required = required_traffic(context.network, acl.side, direction);
         let blocked = acl.wrongly_blocked(direction, &required.replies);
         let packet = familiar_witness(context.network, &blocked)?;
-        if !acl.wrongly_blocked(direction, &required.requests).is_empty() {
-            return None;
-        }
 
         // The fingerprint has no port, because replies go to arbitrary ephemeral ports.
         let fingerprint_suffix = "";
         Some(Finding {
+            extent: Extent::of_packets(direction, &blocked),
+            suppressed_by: vec![format!("KV-NACL-001/{}/{direction}", acl.side)],
             desired: acl.repair_keys(lookup, direction, &blocked),
             ..blocked_finding(check, context, acl, direction, packet, fingerprint_suffix)
         })
     })
 }
 
-/// Reports blocked ICMP, which the intended flows do not cover. If flows are blocked too, only they are reported.
+/// Reports blocked ICMP, which the intended flows do not cover. Blocked flows suppress the finding.
 fn check_blocked_icmp(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let all_icmp = PacketSet::of(&[PacketBlock {
         protocols: ICMP..=ICMP,
         ..PacketBlock::between(all_addresses(), all_addresses())
     }]);
     for_each_drifted_acl(context, |lookup, acl, direction| {
-        let required = required_traffic(context.network, acl.side, direction);
-        let flows = required.requests.union(&required.replies);
-        if !acl.wrongly_blocked(direction, &flows).is_empty() {
-            return None;
-        }
-
         let crossing_icmp = crossing_packets(context.network, acl.side, direction).intersection(&all_icmp);
         let blocked = acl.wrongly_blocked(direction, &crossing_icmp);
         let packet = familiar_witness(context.network, &blocked)?;
         let fingerprint_suffix = "/icmp";
         Some(Finding {
+            extent: Extent::of_packets(direction, &blocked),
+            suppressed_by: ["KV-NACL-001", "KV-NACL-002"].map(|id| format!("{id}/{}/{direction}", acl.side)).into(),
             desired: acl.repair_keys(lookup, direction, &blocked),
             ..blocked_finding(check, context, acl, direction, packet, fingerprint_suffix)
         })
@@ -280,6 +277,7 @@ fn extra_traffic_finding(
         witness: Some(Witness::passing(packet)),
         desired: acl.changed_keys(lookup, &responsible_ids),
         because: responsible_ids,
+        extent: Extent::of_packets(direction, extra),
         ..finding
     })
 }
@@ -343,7 +341,8 @@ fn check_entry_quota(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> 
         let unwanted_ids = unwanted.map(|entry| entry.id.clone()).collect();
         let defect = AclDefect::NearlyFull { acl: &acl.found.id, side: acl.side, direction, count };
         let finding = check.finding(FindingSubject::of(acl.found), &[format!("{}/{direction}", acl.side)], &defect);
-        Some(Finding { because: unwanted_ids, ..finding })
+        let extent = Extent::of_count(MAX_ACL_ENTRIES - NEARLY_FULL_MARGIN + 1, count, "entries");
+        Some(Finding { because: unwanted_ids, extent, ..finding })
     })
 }
 
@@ -398,10 +397,24 @@ fn wrong_acl_finding(
     Finding {
         severity: if is_equivalent { Severity::Info } else { check.severity },
         witness,
+        extent: in_use.map_or_else(Extent::unread, |in_use| wrong_acl_extent(context, side, &own, &in_use)),
         because: subnets.iter().filter_map(|misassigned| misassigned.association.map(str::to_owned)).collect(),
         desired: association_repair_keys(lookup, side, &subnet_roles),
         ..check.finding(subject, &subnet_roles, &defect)
     }
+}
+
+/// Describes the packets that the ACL in use treats differently from the subnets' own.
+fn wrong_acl_extent(context: &CheckContext<'_>, side: SubnetTier, own: &AccessList, in_use: &AccessList) -> Extent {
+    // One entry has both kinds of packets, so those that are blocked are recorded as texts.
+    let differences = DIRECTIONS.into_iter().map(|direction| {
+        let crossing = crossing_packets(context.network, side, direction);
+        let [own, in_use] = [own, in_use].map(|list| list.admitted(direction).intersection(&crossing));
+        let blocked = Extent::of_packets(direction, &own.difference(&in_use)).packet_lines(&[]);
+        let blocked = Extent::of_values(blocked.iter().map(|line| format!("blocking {line}")));
+        Extent::of_packets(direction, &in_use.difference(&own)).and(blocked)
+    });
+    differences.collect()
 }
 
 /// Returns the subject of a finding about subnets with the wrong ACL: their own ACL if that is missing, and otherwise

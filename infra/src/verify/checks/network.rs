@@ -4,17 +4,22 @@
 //! checks.
 
 use super::routes::{self, ROUTING_KINDS};
+use super::settings;
 use crate::network::AwsZone;
 use crate::observed::{ObservedResource, ResourceStatus};
 use crate::plan::StepAction;
 use crate::resource::{DesiredResource, ENDPOINTS_ROLE, Kind, Reference, ResourceKey, Spec};
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::NetworkDefect;
+use crate::verify::extent::{Extent, without_ids};
 use crate::verify::finding::{Finding, FindingSubject, Severity};
 use crate::verify::layers::flows::SubnetTier;
 use crate::verify::layers::lookup::ResourceIndex;
 use crate::verify::layers::subnet_routes::{existing_subnets, referenced_id};
 use crate::verify::snapshot::SnapshotQuery;
+
+/// Distinguishes a missing resource in a baseline from a misplaced one, which has the same fingerprint.
+const MISSING: &str = "that it is missing";
 
 const BASE_CHECK: Check = Check::base(Topic::Network, &[Kind::Vpc, Kind::Subnet], check_vpc);
 const BASE_ROUTE_CHECK: Check = Check::base(Topic::Network, ROUTING_KINDS, check_vpc);
@@ -117,6 +122,7 @@ pub(super) const CHECKS: &[Check] = &[
             protections and connects it to networks that were not planned for.",
         fix: "delete the route",
         example: "private-us-east-1a sends 172.16.0.0/12 to pcx-0a1, which is not intended",
+        optional_queries: &[SnapshotQuery::Neighbours],
         run: routes::check_unintended_routes,
         ..BASE_ROUTE_CHECK
     },
@@ -214,6 +220,7 @@ fn check_extra_cidr_blocks(check: &Check, found: &ObservedResource) -> Vec<Findi
     vec![Finding {
         severity: Severity::Medium,
         because: vec![found.id.clone()],
+        extent: Extent::of_values(&vpc.other_blocks),
         ..check.finding(FindingSubject::of(found), &["blocks"], &defect)
     }]
 }
@@ -240,6 +247,7 @@ fn check_vpc_attributes(
     vec![Finding {
         because,
         desired: vec![key.clone()],
+        extent: Extent::of_values(step.because.split("; ")),
         ..check.finding(FindingSubject::of(found), &[attribute], &defect)
     }]
 }
@@ -273,7 +281,7 @@ fn check_subnet(
     let Some(found) = lookup.by_key(&resource.key) else {
         let defect = NetworkDefect::NoSubnet { name: &resource.name, zone: zone.name.as_str() };
         let finding = check.finding(FindingSubject::missing(resource), &[role], &defect);
-        return Some(Finding { desired: repair_keys, ..finding });
+        return Some(Finding { desired: repair_keys, extent: Extent::of_values([MISSING]), ..finding });
     };
 
     let (Spec::Subnet(actual), Spec::Subnet(expected)) = (&found.spec, &resource.spec) else { return None };
@@ -282,7 +290,8 @@ fn check_subnet(
     }
     let defect = NetworkDefect::SubnetElsewhere { role, id: &found.id, found: actual, desired: expected };
     let finding = check.finding(FindingSubject::of(found), &[role], &defect);
-    Some(Finding { because: vec![found.id.clone()], desired: repair_keys, ..finding })
+    let extent = Extent::of_values([format!("{} in {}", actual.cidr, actual.zone)]);
+    Some(Finding { because: vec![found.id.clone()], desired: repair_keys, extent, ..finding })
 }
 
 /// Reports the internet gateway if it is missing or not attached to the cluster's VPC.
@@ -339,6 +348,7 @@ fn check_zone_nat_gateway(
         let defect = NetworkDefect::NoNat { zone: zone.name.as_str() };
         return Some(Finding {
             desired: repair_keys,
+            extent: Extent::of_values([MISSING]),
             ..check.finding(FindingSubject::missing(resource), &[zone.name.as_str()], &defect)
         });
     };
@@ -352,9 +362,14 @@ fn check_zone_nat_gateway(
         (_, None) => return None,
     };
 
-    let because = vec![found.id.clone()];
+    // A failed gateway is as bad as none.
+    let state = match &defect {
+        NetworkDefect::NatElsewhere { subnet, .. } => format!("a gateway in {subnet}"),
+        _ => MISSING.to_owned(),
+    };
     Some(Finding {
-        because,
+        because: vec![found.id.clone()],
+        extent: Extent::of_values([state]),
         desired: repair_keys,
         ..check.finding(FindingSubject::of(found), &[zone.name.as_str()], &defect)
     })
@@ -467,6 +482,7 @@ fn check_s3_endpoint_attributes(
         return vec![Finding {
             because,
             desired: repair_keys,
+            extent: Extent::of_values([without_ids(&actual.service)]),
             ..check.finding(FindingSubject::of(found), &["service"], &defect)
         }];
     }
@@ -505,18 +521,18 @@ fn check_interface_endpoints(check: &Check, context: &CheckContext<'_>) -> Vec<F
 
     // The security group checks cover only nodes, lb and monitoring, so the endpoints' group is checked here.
     for step in context.drift.steps.iter().filter(|step| step.kind() == Kind::SecurityGroupRule) {
-        let (unwanted_ids, missing_keys) = match &step.action {
+        let (unwanted_ids, missing_keys, extent) = match &step.action {
             // A rule is missing. A desired rule refers to its group by role.
             StepAction::Create { resource }
                 if resource.spec.parent().is_some_and(|parent| referenced_id(parent) == ENDPOINTS_ROLE) =>
             {
-                (Vec::new(), vec![step.key.clone()])
+                (Vec::new(), vec![step.key.clone()], Extent::default())
             }
             // A rule is unwanted. An observed rule refers to its group by id.
             StepAction::Delete { found }
                 if found.spec.parent().is_some_and(|parent| referenced_id(parent) == group.id) =>
             {
-                (vec![found.id.clone()], Vec::new())
+                (vec![found.id.clone()], Vec::new(), settings::unwanted(context, found))
             }
             _ => continue,
         };
@@ -524,6 +540,7 @@ fn check_interface_endpoints(check: &Check, context: &CheckContext<'_>) -> Vec<F
         findings.push(Finding {
             because: unwanted_ids,
             desired: missing_keys,
+            extent,
             ..check.finding(FindingSubject::of(group), &[&step.name], &defect)
         });
     }

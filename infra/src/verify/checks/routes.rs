@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::network::AwsZone;
 use crate::observed::ObservedResource;
 use crate::plan::{PlanStep, StepAction};
-use crate::resource::{Kind, Reference, ResourceKey};
+use crate::resource::{Direction, Kind, Reference, ResourceKey};
 use crate::verify::check::{Check, CheckContext};
-use crate::verify::defects::NetworkDefect;
+use crate::verify::defects::{NetworkDefect, UndeterminedReason};
+use crate::verify::extent::{Extent, without_ids};
 use crate::verify::finding::{Finding, FindingSubject, Severity, Witness};
 use crate::verify::layers::flows::SubnetTier;
 use crate::verify::layers::lookup::ResourceIndex;
-use crate::verify::layers::routes::{ResolvedRoute, find_table_association};
+use crate::verify::layers::routes::{ResolvedRoute, ResolvedRouteTable, find_table_association};
 use crate::verify::layers::subnet_routes::{
     RouteClass, RouteEvaluator, SubnetRoutes, can_target_forward, collect_subnet_routes, effective_route_table,
     existing_subnets,
@@ -50,10 +51,45 @@ pub(super) fn check_direct_internet_routes(check: &Check, context: &CheckContext
 }
 
 pub(super) fn check_unintended_routes(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
-    check_each_route(check, context, |subnet, destination, class| match class {
+    let mut findings = check_each_route(check, context, |subnet, destination, class| match class {
         RouteClass::Unintended(target) => Some(NetworkDefect::UnintendedRoute { subnet, destination, target }),
+        RouteClass::Diverting(target) => Some(NetworkDefect::PropagatedRoute { subnet, destination, target }),
         _ => None,
-    })
+    });
+
+    for routes in collect_subnet_routes(context, &ResourceIndex::of(context)) {
+        let routing = &routes.routing;
+        for unread in routing.unread.iter().filter(|unread| !routing.packets_in_doubt(unread).is_empty()) {
+            let reason = &format!("the prefix list of route {} was not read", unread.id);
+            let item = format!("{}/unreadable", routes.key.role);
+            findings.push(check.finding(
+                FindingSubject::of(routes.found),
+                &[item],
+                &UndeterminedReason::Unread { reason },
+            ));
+        }
+    }
+    findings
+}
+
+/// Describes where the selected routes of a table lead, and which packets they carry there.
+fn wrong_routes_extent(
+    evaluator: &RouteEvaluator<'_, '_>,
+    routing: &ResolvedRouteTable,
+    is_selected: impl Fn(&ResolvedRoute) -> bool,
+) -> Extent {
+    let describe = |route: &ResolvedRoute| {
+        let target = match evaluator.classify(route) {
+            RouteClass::Intended => return Extent::default(),
+            RouteClass::OtherZone(zone) => format!("the NAT gateway of {zone}"),
+            RouteClass::Internet => "the internet gateway".to_owned(),
+            RouteClass::Blackhole | RouteClass::GatewayMissing => "nothing".to_owned(),
+            RouteClass::Unintended(id) | RouteClass::Diverting(id) => without_ids(&id),
+        };
+        let target = Extent::of_values([format!("a route for {} to {target}", route.written_destination())]);
+        target.and(Extent::of_packets(Direction::Out, &route.packets))
+    };
+    routing.routes.iter().filter(|route| is_selected(route) && !route.packets.is_empty()).map(describe).collect()
 }
 
 /// Calls `find_defect` with each effective route's subnet, destination and class, and reports what it finds.
@@ -105,6 +141,7 @@ fn route_finding(
         witness: packet.map(|packet| Witness::of(packet, can_target_forward(lookup, route))),
         because: vec![route.id.clone()],
         desired: Vec::from_iter(route_to_repair),
+        extent: wrong_routes_extent(evaluator, &routes.routing, |entry| entry.id == route.id),
         ..check.finding(FindingSubject::of(routes.found), &[route_role], defect)
     }
 }
@@ -115,13 +152,15 @@ pub(super) fn check_default_routes(check: &Check, context: &CheckContext<'_>) ->
     let mut findings = Vec::new();
     for routes in collect_subnet_routes(context, &lookup) {
         let evaluator = RouteEvaluator { context, lookup: &lookup, side: routes.side, zone: routes.zone };
-        let Some(packet) = evaluator.witness(&evaluator.unrouted_packets(&routes.routing)) else { continue };
+        let unrouted = evaluator.unrouted_packets(&routes.routing);
+        let Some(packet) = evaluator.witness(&unrouted) else { continue };
         let defect = NetworkDefect::NoRoute { subnet: &routes.key.role, packet };
         let default_route = ResourceKey::new(Kind::Route, format!("{}/0.0.0.0/0", routes.key.role));
         findings.push(Finding {
             witness: Some(Witness::blocked(packet)),
             because: vec![routes.found.id.clone()],
             desired: vec![default_route],
+            extent: Extent::of_packets(Direction::Out, &unrouted),
             ..check.finding(FindingSubject::of(routes.found), &[&routes.key.role], &defect)
         });
     }
@@ -172,7 +211,10 @@ fn wrong_table_finding(
     let first = subnets.first()?;
 
     // These subnets all use the same wrong table, so the first one stands for the rest.
-    let (severity, witness) = assess_wrong_table(check, context, lookup, first);
+    let evaluator = RouteEvaluator { context, lookup, side: first.side, zone: first.zone };
+    let routing = effective_route_table(context, lookup, first.found);
+    let (severity, witness) = assess_wrong_table(check, &evaluator, &routing);
+    let unrouted = Extent::of_packets(Direction::Out, &evaluator.unrouted_packets(&routing));
     let roles: Vec<String> = subnets.iter().map(|subnet| subnet.side.subnet_role(subnet.zone)).collect();
 
     let own_table = lookup.by_key(&resource.key);
@@ -184,6 +226,7 @@ fn wrong_table_finding(
         witness,
         because: subnets.iter().filter_map(|subnet| subnet.association.map(str::to_owned)).collect(),
         desired: repair_keys,
+        extent: wrong_routes_extent(&evaluator, &routing, |_| true).and(unrouted),
         ..check.finding(subject, &roles, &defect)
     })
 }
@@ -222,13 +265,9 @@ fn missing_table_repair_keys(lookup: &ResourceIndex<'_>, table: &ResourceKey) ->
 /// Returns the severity of using the wrong table, and a misrouted packet.
 fn assess_wrong_table(
     check: &Check,
-    context: &CheckContext<'_>,
-    lookup: &ResourceIndex<'_>,
-    subnet: &SubnetWithWrongTable<'_>,
+    evaluator: &RouteEvaluator<'_, '_>,
+    routing: &ResolvedRouteTable,
 ) -> (Severity, Option<Witness>) {
-    let evaluator = RouteEvaluator { context, lookup, side: subnet.side, zone: subnet.zone };
-    let routing = effective_route_table(context, lookup, subnet.found);
-
     let mut worst = Severity::Info;
     let mut witness = None;
     for route in routing.routes.iter().filter(|route| !route.packets.is_empty()) {
@@ -239,13 +278,14 @@ fn assess_wrong_table(
         };
         if severity > worst {
             worst = severity;
-            witness =
-                evaluator.witness(&route.packets).map(|packet| Witness::of(packet, can_target_forward(lookup, route)));
+            witness = evaluator
+                .witness(&route.packets)
+                .map(|packet| Witness::of(packet, can_target_forward(evaluator.lookup, route)));
         }
     }
 
     // A packet without any route has the check's severity. It is reported unless a wrong route is at least as severe.
-    match evaluator.witness(&evaluator.unrouted_packets(&routing)) {
+    match evaluator.witness(&evaluator.unrouted_packets(routing)) {
         Some(packet) if worst < check.severity => (check.severity, Some(Witness::blocked(packet))),
         _ => (worst, witness),
     }

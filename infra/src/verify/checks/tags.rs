@@ -7,10 +7,12 @@ use std::collections::BTreeSet;
 
 use super::drift::{check_drift, keys_by_id, name_conflicts, owned_changes};
 use super::owners::{self, DriftOwner};
+use super::settings;
 use crate::plan::{Blocker, DuplicateResource, MatchedResource};
 use crate::resource::{Kind, MANAGED_BY};
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::ResourceDefect;
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, FindingSubject, Severity};
 
 const BASE_CHECK: Check = Check::base(Topic::Tags, &Kind::ALL, check_drift);
@@ -124,7 +126,8 @@ fn shared_finding(
     let first = resources.first()?;
     let fingerprint_item = format!("{}/{fingerprint_suffix}", context.network.cluster());
     let because = resources.iter().map(|resource| resource.found.id.clone()).collect();
-    Some(Finding { because, ..check.finding(FindingSubject::kept(first), &[fingerprint_item], defect) })
+    let extent = Extent::of_values(resources.iter().map(|resource| resource.resource.key.to_string()));
+    Some(Finding { because, extent, ..check.finding(FindingSubject::kept(first), &[fingerprint_item], defect) })
 }
 
 /// Reports duplicates of the resource that the planner keeps, which is the one in use. Rules that allow the same
@@ -143,7 +146,9 @@ fn check_duplicates(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
             };
             let subject = FindingSubject::named(found, &kept.name);
             let finding = check.finding(subject, &[format!("{kept_key}/second")], &defect);
-            findings.push(Finding { because: vec![found.id.clone()], ..finding });
+            let copies = duplicates.iter().filter(|other| std::ptr::eq(other.kept, kept)).count();
+            let extent = settings::unwanted(context, found).and(Extent::of_count(2, copies, "duplicates"));
+            findings.push(Finding { because: vec![found.id.clone()], extent, ..finding });
         }
     }
     findings

@@ -6,7 +6,7 @@ use crate::network::Network;
 use crate::verify::check::{Check, CheckContext, Topic};
 use crate::verify::defects::Defect;
 use crate::verify::finding::{Finding, FindingSubject, Severity, Witness};
-use crate::verify::owner::{TrafficObstacle, hindered_flows};
+use crate::verify::owner::{HinderedFlow, TrafficObstacle, hindered_flows};
 use crate::verify::snapshot::SnapshotQuery;
 
 const BASE_CHECK: Check = Check { queries: &[SnapshotQuery::Neighbours], ..Check::base(Topic::Reachability, &[], run) };
@@ -65,8 +65,9 @@ pub(in crate::verify) fn is_check_applicable(check: &Check, network: &Network) -
 /// Reports the owner's routes and ACLs that block the cluster's traffic or lead where it cannot be traced.
 fn run(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
     let delivery = &context.reachability().delivery;
-    let obstacles = hindered_flows(context.network, delivery).into_iter().filter_map(|flow| flow.worst(delivery));
-    let finding = |obstacle: TrafficObstacle| {
+    let hindered = hindered_flows(context.network, delivery);
+    let obstacles = hindered.iter().filter_map(|flow| Some((flow.worst(delivery)?, flow)));
+    let finding = |(obstacle, flow): (TrafficObstacle, &HinderedFlow)| {
         let route_or_acl_id = obstacle.by.clone();
         let subject = FindingSubject { kind: None, id: route_or_acl_id, name: String::new() };
         let witness = if obstacle.is_blocked {
@@ -74,10 +75,11 @@ fn run(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
         } else {
             None
         };
-        Finding { witness, ..check.finding(subject, &[obstacle.flow.replace(' ', "-")], &obstacle) }
+        let extent = super::reachability::obstacles_extent(context.network, flow.obstacles.iter());
+        Finding { witness, extent, ..check.finding(subject, &[obstacle.flow.replace(' ', "-")], &obstacle) }
     };
 
     // The informational check reports the untraceable paths, and the other one the blocked paths.
     let reports_blocked = check.severity > Severity::Info;
-    obstacles.filter(|obstacle| obstacle.is_blocked == reports_blocked).map(finding).collect()
+    obstacles.filter(|(obstacle, _)| obstacle.is_blocked == reports_blocked).map(finding).collect()
 }

@@ -24,16 +24,21 @@ pub(in crate::verify) enum ExposureDefect<'a> {
     Unknown { what: &'a str },
     #[error("a row of `denied` names the group {name:?}, which was not found or is being deleted")]
     NoSuchGroup { name: &'a str },
+    #[error("a row of `denied` names the group {name:?}, which was not found, but {similar:?} is nearly that")]
+    SimilarGroup { name: &'a str, similar: &'a str },
 }
 
 impl Defect for ExposureDefect<'_> {
     fn is_unknown(&self) -> bool {
-        matches!(self, Self::Unknown { .. } | Self::NoSuchGroup { .. })
+        matches!(self, Self::Unknown { .. } | Self::NoSuchGroup { .. } | Self::SimilarGroup { .. })
     }
 
     fn fix(&self) -> Option<String> {
         match self {
             Self::NoSuchGroup { .. } => Some("use a group's name, id or Terraform address, or \"*\"".to_owned()),
+            Self::SimilarGroup { name, .. } => {
+                Some(format!("correct the name; if it is a group of another stack, add a waiver for similar/{name}"))
+            }
             Self::Unknown { .. } => Some(
                 "make the value known or readable, or add a waiver and verify the account after the apply".to_owned(),
             ),

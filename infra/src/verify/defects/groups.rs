@@ -74,6 +74,8 @@ pub(in crate::verify) enum GroupDefect<'a> {
     Carries { instance: &'a str, groups: &'a [String] },
     #[error("the internet ({}) may reach {ports} of {host} through {}", list_truncated(&.ports.remotes), join_with_commas(*.groups))]
     OpenByExtraGroup { host: &'a str, ports: &'a RuleTraffic, groups: &'a [String], rules: &'a [String] },
+    #[error("{group} lets traffic reach {host} that cluster.yaml denies: {reason}")]
+    Denied { host: &'a str, group: &'a str, reason: &'a str, rules: &'a [String] },
     #[error("{group} is attached to {} ({address}, {}), which is not the cluster's", .interface.id, interface_owner(.interface))]
     GuardsUnmanaged { group: ClusterGroup, interface: &'a Interface, address: &'a str },
 }
@@ -139,6 +141,7 @@ impl Defect for GroupDefect<'_> {
             Self::OpenByExtraGroup { groups, rules, .. } => {
                 format!("revoke or narrow {}, or detach {}", join_with_commas(*rules), join_with_commas(*groups))
             }
+            Self::Denied { rules: rules @ [_, ..], .. } => format!("revoke or narrow {}", join_with_commas(*rules)),
             Self::Orphan { group, .. } => format!("delete {}", group.id),
             _ => return None,
         })

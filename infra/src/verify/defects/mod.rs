@@ -42,6 +42,9 @@ pub(super) enum UndeterminedReason<'a> {
     Refused { action: &'a str, reason: &'a str },
     #[error("could not be determined: {reason}")]
     NotYet { reason: &'a str },
+    /// A security group or a prefix list was denied, or is not in the input.
+    #[error("could not be determined: {reason}")]
+    Unread { reason: &'a str },
 }
 
 impl Defect for UndeterminedReason<'_> {
@@ -52,6 +55,10 @@ impl Defect for UndeterminedReason<'_> {
     fn fix(&self) -> Option<String> {
         Some(match self {
             Self::Refused { action, .. } => format!("allow {action}, then verify again"),
+            Self::Unread { .. } => {
+                "allow ec2:DescribeSecurityGroups and ec2:GetManagedPrefixListEntries for it, or stop using it"
+                    .to_owned()
+            }
             Self::NotYet { .. } => "verify again when it is known".to_owned(),
         })
     }

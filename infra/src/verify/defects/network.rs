@@ -54,6 +54,8 @@ pub(in crate::verify) enum NetworkDefect<'a> {
     ToInternet { subnet: &'a str, destination: &'a str },
     #[error("{subnet} sends {destination} to {target}, which is not intended")]
     UnintendedRoute { subnet: &'a str, destination: &'a str, target: &'a str },
+    #[error("{subnet} sends {destination} to {target}, which diverts the cluster's traffic")]
+    PropagatedRoute { subnet: &'a str, destination: &'a str, target: &'a str },
     #[error("{subnet} has no route for {packet}")]
     NoRoute { subnet: &'a str, packet: Packet },
     #[error("{} uses {table}, not {desired}", join_with_commas(*.subnets))]
@@ -67,8 +69,16 @@ impl Defect for NetworkDefect<'_> {
     }
 
     fn fix(&self) -> Option<String> {
-        let fix = "move their resources to another VPC, then remove the blocks (aws ec2 disassociate-vpc-cidr-block)";
-        matches!(self, Self::OtherBlocks { .. }).then(|| fix.to_owned())
+        let fix = match self {
+            Self::OtherBlocks { .. } => {
+                "move their resources to another VPC, then remove the blocks (aws ec2 disassociate-vpc-cidr-block)"
+            }
+            Self::PropagatedRoute { .. } => {
+                "stop advertising this block to the VPN gateway, or turn off route propagation for the table"
+            }
+            _ => return None,
+        };
+        Some(fix.to_owned())
     }
 }
 

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::{Defect, join_with_commas};
+use super::{Defect, join_with_commas, list_truncated};
 use crate::network::Waiver;
 use crate::observed::ObservedResource;
 use crate::plan::{FieldDifference, MatchedResource};
 use crate::resource::{DesiredResource, Kind, Spec};
-use crate::verify::snapshot::Interface;
+use crate::verify::snapshot::{ForeignTargetGroup, Interface};
 
 /// The most characters shown of a value, so that two values fit on one line.
 const MAX_VALUE_CHARS: usize = 80;
@@ -46,6 +46,12 @@ pub(in crate::verify) enum ResourceDefect<'a> {
     PublicAddress { kept: &'a MatchedResource<'a>, address: IpAddr, interface: &'a str },
     #[error("instance {id} ({} on {}) is in {subnet} and is not the cluster's", join_with_commas(&.interface.addresses), .interface.id)]
     UnmanagedInstance { id: &'a str, interface: &'a Interface, subnet: &'a str },
+    #[error("target group {} {}, and holds {}", .group.name, describe_balancers(&.group.balancers), list_truncated(.targets))]
+    ForeignTargets { group: &'a ForeignTargetGroup, targets: &'a [String] },
+    #[error("the policy of bucket {bucket} grants access to {}", list_truncated(.principals))]
+    SharedBucket { bucket: &'a str, principals: &'a [String] },
+    #[error("bucket {bucket} does not block all public access")]
+    PublicAccessNotBlocked { bucket: &'a str },
     #[error("the cluster {cluster} does not exist{}", retained_suffix(*.with_data))]
     NoCluster { cluster: &'a str, with_data: usize },
     #[error("the waiver of {} for {resource} expired on {}: {}", .waiver.check, .waiver.until, .waiver.reason)]
@@ -56,6 +62,13 @@ impl Defect for ResourceDefect<'_> {}
 
 fn resource_label(kept: &MatchedResource<'_>) -> String {
     format!("{} {}", kept.found.kind().noun(), kept.resource.name)
+}
+
+fn describe_balancers(names: &[String]) -> String {
+    match names {
+        [] => "is not the cluster's".to_owned(),
+        names => format!("serves the load balancer {}", join_with_commas(names)),
+    }
 }
 
 fn retained_suffix(count: usize) -> String {

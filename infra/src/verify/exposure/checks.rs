@@ -83,7 +83,7 @@ pub(super) const RULES_ARE_KNOWN: Explanation = Explanation {
 pub(super) const INPUT_IS_COMPLETE: Explanation = Explanation {
     id: "KV-OPEN-008",
     title: "The input is complete",
-    rationale: "A failed or targeted plan, an empty state and one page of a listing all leave out groups that may be open.",
+    rationale: "A failed, missing or targeted plan, an empty state and one page of a listing all leave out groups that may be open.",
     fix: "check a complete plan, state or listing",
     example: "could not be determined: planning failed, so the plan lacks resources",
     ..ADMINISTRATION

@@ -248,12 +248,9 @@ pub(in crate::verify) struct BaselineGrants<'a>(BTreeMap<&'a str, Vec<(&'a str, 
 
 impl<'a> BaselineGrants<'a> {
     /// Builds the grants of a baseline. `records` lists the accepted ports and sources of each fingerprint.
-    pub(in crate::verify) fn of(
-        fingerprints: &'a BTreeSet<String>,
-        records: &'a BTreeMap<String, BTreeSet<String>>,
-    ) -> Self {
+    pub(in crate::verify) fn of(records: &'a BTreeMap<String, BTreeSet<String>>) -> Self {
         let mut by_key: BTreeMap<&str, Vec<(&str, Grant<'_>)>> = BTreeMap::new();
-        for fingerprint in fingerprints {
+        for (fingerprint, records) in records {
             let Some((check, item)) = fingerprint.split_once('/') else { continue };
             // The grants for a `denied` row are looked up by fingerprint, and all others by the group that it names.
             let keyed_ranges = if check == DENIED.id {
@@ -263,10 +260,7 @@ impl<'a> BaselineGrants<'a> {
                 split_ports(item, IpFamily::V4.addresses())
             };
             for (key, range) in keyed_ranges {
-                let grants = match records.get(fingerprint) {
-                    Some(records) => recorded_grants(check, records, &range.remotes),
-                    None => unrecorded_grants(check, item, &range),
-                };
+                let grants = recorded_grants(check, records, &range.remotes);
                 by_key.entry(key).or_default().extend(grants.into_iter().map(|grant| (fingerprint.as_str(), grant)));
             }
         }
@@ -275,21 +269,12 @@ impl<'a> BaselineGrants<'a> {
 
     /// The grants for the finding's group, those of its own entry first.
     pub(in crate::verify) fn matching(&self, finding: &Finding) -> Vec<&(&'a str, Grant<'a>)> {
-        let labels = finding.traffic.iter().flat_map(|traffic| &traffic.labels);
-        let keys: BTreeSet<&String> = labels.chain([&finding.fingerprint]).collect();
+        let Some(traffic) = &finding.traffic else { return Vec::new() };
+        let keys: BTreeSet<&String> = traffic.labels.iter().chain([&finding.fingerprint]).collect();
         let mut grants: Vec<_> = keys.into_iter().filter_map(|key| self.0.get(key.as_str())).flatten().collect();
         grants.sort_by_key(|(fingerprint, _)| *fingerprint != finding.fingerprint);
         grants
     }
-}
-
-/// Returns the grants of a baseline entry in the older format, which has only the fingerprint `check/item`. It grants
-/// `range` to every peer, unless the item is redacted.
-fn unrecorded_grants<'a>(check: &'a str, item: &str, range: &RuleTraffic) -> Vec<Grant<'a>> {
-    if item.contains(SENSITIVE) {
-        return Vec::new();
-    }
-    vec![range_grant(check, range)]
 }
 
 /// Parses records such as `tcp/22 from 192.0.2.0/24`. An unreadable record grants nothing. A peer that is recorded by

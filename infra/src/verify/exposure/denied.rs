@@ -11,13 +11,16 @@ use packets::{PacketSet, all_addresses};
 use super::checks::DENIED;
 use super::findings::GroupReview;
 use super::index::InventoryIndex;
-use super::inventory::UNKNOWN_GROUP;
+use super::inventory::{InventoryGroup, UNKNOWN_GROUP};
 use super::rules::{ParsedRule, RulePeer};
 use super::sets::{IpFamily, NON_PUBLIC, clip, from_sources, sources_of, to_rows, to_set, with_sources};
 use crate::network::{DeniedRow, DeniedSource, GroupNames};
 use crate::verify::defects::{ExposureDefect, list_truncated};
 use crate::verify::finding::{Finding, FindingSubject, TrafficPart, Witness};
 use crate::verify::layers::groups::RuleTraffic;
+
+/// Starts the fingerprint of a name that may be misspelled. A waiver of it must not match the group's real findings.
+const SIMILAR: &str = "similar";
 
 /// Rules, and those of their packets that a row forbids.
 #[derive(Default)]
@@ -378,4 +381,15 @@ pub(super) fn unmatched_exception_names<'r>(index: &InventoryIndex<'_>, rows: &'
 pub(super) fn unmatched_name_finding(name: &str) -> Finding {
     let resource = FindingSubject { kind: None, id: name.to_owned(), name: String::new() };
     DENIED.finding(resource, &[name], &ExposureDefect::NoSuchGroup { name })
+}
+
+/// Reports a name that matches no group, although `group` has nearly that name.
+pub(super) fn similar_name_finding(name: &str, group: &InventoryGroup) -> Finding {
+    let item = format!("{SIMILAR}/{name}");
+    let resource = FindingSubject { kind: None, id: item.clone(), name: String::new() };
+    DENIED.finding(resource, &[item], &ExposureDefect::SimilarGroup { name, similar: &group.subject().name })
+}
+
+pub(super) fn is_about_similar_name(finding: &Finding) -> bool {
+    finding.fingerprint.starts_with(&format!("{}/{SIMILAR}/", DENIED.id))
 }

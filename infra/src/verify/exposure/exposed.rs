@@ -56,14 +56,24 @@ pub(super) fn unseen_groups<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str,
     groups
 }
 
-/// The result of [`unseen_groups`], unless the inventory tolerates such groups.
-pub(super) fn blocking_unseen_groups<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, InventoryGroup> {
-    if index.inventory.tolerates_unseen_groups { BTreeMap::new() } else { unseen_groups(index) }
+/// Whether the unseen groups of the member at `place` make the result unknown, rather than get a note. A public
+/// database is too dangerous to pass unchecked.
+fn must_see_groups(index: &InventoryIndex<'_>, place: &str) -> bool {
+    let is_public = |member: &&GroupMember| member.has_public_ipv4 == Some(true);
+    let is_public_database =
+        index.inventory.database_ports.contains_key(place) && index.interfaces(place).iter().any(is_public);
+    is_public_database || !index.inventory.tolerates_unseen_groups
 }
 
-/// The members that the plan newly exposes through groups outside the input.
+/// The part of [`unseen_groups`] that the inventory does not tolerate.
+pub(super) fn blocking_unseen_groups<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, InventoryGroup> {
+    unseen_groups(index).into_iter().filter(|(place, _)| must_see_groups(index, place)).collect()
+}
+
+/// The members that the plan newly exposes through tolerated groups outside the input.
 pub(super) fn exposed_through_unseen_groups(index: &InventoryIndex<'_>, prior: &InventoryIndex<'_>) -> Vec<String> {
-    let unseen = unseen_groups(index);
+    let mut unseen = unseen_groups(index);
+    unseen.retain(|place, _| !must_see_groups(index, place));
     if unseen.is_empty() {
         return Vec::new();
     }

@@ -17,6 +17,7 @@ use super::opening::{Opening, configured_database_packets, find_openings, is_pub
 use super::rules::{AdmittedTraffic, ParsedRule, Redaction, RulePeer};
 use super::sets::{IpFamily, clip, describe_sources, to_rows, to_set, with_sources};
 use crate::verify::defects::ExposureDefect;
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, FindingTraffic, Severity, SourceLocation, TrafficPart};
 use crate::verify::layers::groups::RuleTraffic;
 
@@ -153,7 +154,10 @@ impl<'a> GroupReview<'a> {
 
         let item = self.fingerprint_item(opening);
         let witness = if self.redaction.hides_witness(range) { None } else { witness };
-        let finding = Finding { witness, ..opening.check.finding(self.group.subject(), &[item], &defect) };
+        // The same packets are worse once a public member can receive them.
+        let is_critical = most_severe.severity == Severity::Critical;
+        let extent = Extent::of_values(is_critical.then_some("a public member behind the open database port"));
+        let finding = Finding { witness, extent, ..opening.check.finding(self.group.subject(), &[item], &defect) };
         Some(self.with_evidence(finding, &rules, open_traffic))
     }
 

@@ -105,7 +105,7 @@ pub(super) fn find_paths<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Ve
 /// also has its groups, which decide who its clients are.
 pub(super) fn visible_balancer<'a>(index: &InventoryIndex<'a>, listener: &Listener) -> Vec<&'a GroupMember> {
     let forwarding = &index.inventory.forwarding;
-    if let Some(place) = forwarding.places.get(&listener.balancer) {
+    if let Some(place) = forwarding.places_of(&listener.balancer, None).first() {
         return index.interfaces(place).to_vec();
     }
     let interfaces = forwarding.looked_up_balancers.get(&listener.balancer).into_iter().flatten();
@@ -127,14 +127,14 @@ fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target
             forwarding.target_groups.get(id).or(forwarding.looked_up_target_groups.get(id)).copied().unwrap_or(assumed);
         let count_before = targets.len();
         for registration in forwarding.registrations.iter().filter(|registration| registration.target_group == *id) {
-            let place = registration.target.as_ref().and_then(|target| forwarding.places.get(target));
-            let port = registration.own_port.or(settings.port);
-            let is_foreign = registration.target.is_some() && place.is_none();
-            targets.push(Target {
-                place: place.map(String::as_str),
-                is_foreign,
-                settings: TargetGroup { port, ..settings },
-            });
+            let region = registration.region.as_deref();
+            let places = registration.target.as_ref().map(|target| forwarding.places_of(target, region));
+            let settings = TargetGroup { port: registration.own_port.or(settings.port), ..settings };
+            if places.as_ref().is_none_or(Vec::is_empty) {
+                targets.push(Target { place: None, is_foreign: places.is_some(), settings });
+            }
+            let known = places.into_iter().flatten();
+            targets.extend(known.map(|place| Target { place: Some(place), is_foreign: false, settings }));
         }
         // A target group without registrations is assumed to get its targets from outside the input.
         if targets.len() == count_before {

@@ -96,11 +96,7 @@ impl<'a> InventoryIndex<'a> {
 
     /// The configured ports of the databases that use a group.
     pub(super) fn database_ports(&self, group: &str) -> Vec<u16> {
-        self.members(group)
-            .iter()
-            .filter_map(|member| self.inventory.database_ports.get(&member.place))
-            .copied()
-            .collect()
+        self.members(group).iter().filter_map(|member| *self.inventory.database_ports.get(&member.place)?).collect()
     }
 
     /// The members that are known to use a group.

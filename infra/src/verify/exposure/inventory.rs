@@ -39,6 +39,8 @@ pub struct Inventory {
     pub refused: Option<UnseenQuery>,
     /// The reason why the input may lack groups or rules.
     pub gap: Option<InputGap>,
+    /// The units of Terragrunt that should have left a plan, and did not.
+    pub missing_units: Vec<String>,
     /// The addresses that a plan creates, by the Terraform reference that rules hold in place of a CIDR block.
     pub own_addresses: BTreeMap<String, OwnAddress>,
     /// The places in the Terraform source, by the address of a group, rule or member.
@@ -47,8 +49,8 @@ pub struct Inventory {
     pub forwarding: Forwarding,
     /// The launch templates, and the users whose template is in no resource of their own configuration.
     pub launches: Launches,
-    /// The configured port of each database, by its place.
-    pub database_ports: BTreeMap<String, u16>,
+    /// The place of each database, with its port if that is configured.
+    pub database_ports: BTreeMap<String, Option<u16>>,
     /// The names of the groups that data sources look up, by id.
     pub looked_up_names: BTreeMap<String, String>,
     /// Whether a group that the input lacks is taken to belong to another stack. It then gets a note rather than an
@@ -224,6 +226,7 @@ pub(crate) struct LaunchTemplate {
     pub(crate) place: String,
     pub(crate) id: Option<String>,
     pub(crate) name: Option<String>,
+    pub(crate) region: Option<String>,
     pub(crate) is_looked_up: bool,
     /// Whether a resource of the same configuration launches from it.
     pub(crate) has_local_user: bool,
@@ -237,7 +240,7 @@ impl LaunchTemplate {
         let groups = Some(vec![format!("the groups of {place}")]);
         let settings =
             LaunchSettings { groups, subnets: None, ipv4: Some(Addressing::Unknown), ipv6: Addressing::Private };
-        Self { place, id: None, name: None, is_looked_up: true, has_local_user: false, settings }
+        Self { place, id: None, name: None, region: None, is_looked_up: true, has_local_user: false, settings }
     }
 }
 
@@ -246,6 +249,7 @@ pub(crate) struct TemplateUser {
     pub(crate) place: String,
     pub(crate) template_id: Option<String>,
     pub(crate) template_name: Option<String>,
+    pub(crate) region: Option<String>,
     pub(crate) settings: LaunchSettings,
 }
 
@@ -255,11 +259,26 @@ pub struct Forwarding {
     pub(crate) listeners: Vec<Listener>,
     pub(crate) target_groups: BTreeMap<String, TargetGroup>,
     pub(crate) registrations: Vec<TargetRegistration>,
-    /// The places of members, by each id, name or address through which a listener or a registration may name them.
-    pub(crate) places: BTreeMap<String, String>,
+    /// Each id, name or address through which a listener or a registration may name a member, with the member's place
+    /// and region. Names and private addresses can repeat.
+    pub(crate) places: BTreeSet<(String, String, Option<String>)>,
     /// The load balancers of data sources, by id. They are no members, because the input does not manage them.
     pub(crate) looked_up_balancers: BTreeMap<String, Vec<GroupMember>>,
     pub(crate) looked_up_target_groups: BTreeMap<String, TargetGroup>,
+}
+
+impl Forwarding {
+    /// Returns the places of the members that may have this id, name or address in a region.
+    pub(super) fn places_of<'a>(&'a self, identifier: &str, region: Option<&str>) -> Vec<&'a str> {
+        let from_first = self.places.range((identifier.to_owned(), String::new(), None)..);
+        let named = from_first.take_while(|(name, ..)| name == identifier);
+        named.filter(|(.., own)| may_be_same_region(own.as_deref(), region)).map(|(_, place, _)| &**place).collect()
+    }
+}
+
+/// A region that is not known may be any.
+pub(crate) fn may_be_same_region(one: Option<&str>, other: Option<&str>) -> bool {
+    one.zip(other).is_none_or(|(one, other)| one == other)
 }
 
 /// One protocol of a listener that forwards connections.
@@ -286,6 +305,7 @@ pub(crate) struct TargetGroup {
 pub(crate) struct TargetRegistration {
     pub(crate) target_group: String,
     pub(crate) target: Option<String>,
+    pub(crate) region: Option<String>,
     /// The port that replaces the target group's, if there is one.
     pub(crate) own_port: Option<u16>,
 }

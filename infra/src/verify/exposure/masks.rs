@@ -16,8 +16,8 @@ pub(in crate::verify) fn mask_block(block: &IpNet) -> String {
     format!("{SENSITIVE} ipv{version}/{} {}", block.prefix_len(), checksum(&block.trunc().to_string()))
 }
 
-/// Masks a peer without known addresses, such as a group.
-pub(super) fn mask_name(name: &str) -> String {
+/// Masks a text, such as the name of a peer without known addresses.
+pub(in crate::verify) fn mask_name(name: &str) -> String {
     format!("{SENSITIVE} {}", checksum(name))
 }
 

@@ -3,7 +3,7 @@
 //! It needs no cluster. `inventory` is the input, which `aws_cli` can read and `index` makes searchable. `rules` parses
 //! rules, `sets` converts them to packet sets and back, `opening` finds the open ports, and `arrival` follows a packet
 //! through routes, network ACLs and the load balancers of `forwarding`. `findings` reports the results under the ids in
-//! `checks`, and `denied` applies the rows of a policy. `changes` compares a plan with its prior state, and `exposed`
+//! `checks`, and `denied` applies the rows of a policy, whose misspelled names `spelling` finds. `changes` compares a plan with its prior state, and `exposed`
 //! finds the resources that it newly exposes. `coverage` applies waivers and baselines, in which `masks` stand for
 //! sensitive sources.
 
@@ -21,7 +21,8 @@ pub mod inventory;
 pub(super) mod masks;
 mod opening;
 mod rules;
-mod sets;
+pub(super) mod sets;
+mod spelling;
 #[cfg(test)]
 mod tests;
 
@@ -85,7 +86,7 @@ pub fn unseen_group_notes(inventory: &Inventory, rows: &[DeniedRow], only_change
         }
     }
 
-    // All names are listed, because a misspelled one must not hide behind those of other stacks.
+    // All names are listed, because a wrong one must not hide behind those of other stacks.
     let join = |names: Vec<&String>| names.into_iter().map(String::as_str).collect::<Vec<_>>().join(", ");
     let mut names = denied::unmatched_names(&index, rows);
     // A group that only the prior state has is deleted by this plan, so it does not belong to another stack.
@@ -125,7 +126,8 @@ fn unseen_exposure_note(index: &InventoryIndex<'_>, place: &str) -> String {
 
 /// Whether a waiver may accept an undetermined finding: its worst case is known, or the gap may be intended.
 pub(super) fn is_waivable_unknown(finding: &Finding) -> bool {
-    finding.traffic.is_some() || (finding.id == INPUT_IS_COMPLETE.id && finding.resource.id != InputGap::Errored.name())
+    let is_gap = finding.id == INPUT_IS_COMPLETE.id && finding.resource.id != InputGap::Errored.name();
+    finding.traffic.is_some() || is_gap || denied::is_about_similar_name(finding)
 }
 
 /// Reviews the inbound rules in `scope`, and the members that a plan newly exposes. `rows` is the policy's denied
@@ -163,8 +165,12 @@ fn run_checks(inventory: &Inventory, rows: &[DeniedRow], scope: ReviewScope) -> 
 /// Adds each check's result and the verdict to the findings. `is_complete` means that the whole input is known.
 fn build_report(findings: Vec<Finding>, is_complete: bool, rows: &[DeniedRow]) -> VerifyReport {
     let checked = |check: &Explanation| check_result(check, &findings, is_complete, rows);
-    let mut report =
-        VerifyReport { verdict: VerifyVerdict::Unknown, checks: ALL.iter().map(checked).collect(), findings };
+    let mut report = VerifyReport {
+        verdict: VerifyVerdict::Unknown,
+        checks: ALL.iter().map(checked).collect(),
+        findings,
+        suppressed: Vec::new(),
+    };
     report.sort_and_update_verdict();
     report
 }
@@ -212,6 +218,7 @@ fn review_exposure<'a>(
 /// Reports a gap in the input, such as a partial plan, and a call that AWS refused.
 fn incomplete_input_findings(inventory: &Inventory) -> Vec<Finding> {
     let mut findings = Vec::from_iter(inventory.gap.map(gap_finding));
+    findings.extend(inventory.missing_units.iter().map(|unit| missing_unit_finding(unit)));
     if let Some(refused) = &inventory.refused {
         let resource = FindingSubject { kind: None, id: refused.action.clone(), name: String::new() };
         let unknown = UndeterminedReason::Refused { action: &refused.action, reason: &refused.reason };
@@ -239,9 +246,21 @@ fn unmatched_name_findings(
         let is_excused = if is_deleted { excuses_deleted } else { index.inventory.tolerates_unseen_groups };
         if !is_excused {
             findings.push(denied::unmatched_name_finding(name));
+        } else if !is_deleted && let Some(group) = spelling::similar_group(index, name) {
+            findings.push(denied::similar_name_finding(name, group));
         }
     }
     findings
+}
+
+fn missing_unit_finding(unit: &str) -> Finding {
+    let item = format!("unit/{unit}");
+    let resource = FindingSubject { kind: None, id: item.clone(), name: String::new() };
+    let what = &format!("the Terragrunt unit {unit} left no plan");
+    Finding {
+        fix: "fix its errors and plan again; if it was left out on purpose, add --allow-missing-units".to_owned(),
+        ..INPUT_IS_COMPLETE.finding(resource, &[item], &ExposureDefect::Unknown { what })
+    }
 }
 
 fn gap_finding(gap: InputGap) -> Finding {

@@ -46,7 +46,7 @@ impl IpFamily {
 }
 
 /// The protocols and ports of `form`, from other sources.
-pub(super) fn with_sources(form: &RuleTraffic, remotes: Vec<IpNet>) -> RuleTraffic {
+pub(in crate::verify) fn with_sources(form: &RuleTraffic, remotes: Vec<IpNet>) -> RuleTraffic {
     RuleTraffic { protocols: form.protocols.clone(), ports: form.ports.clone(), remotes }
 }
 
@@ -60,7 +60,7 @@ pub(super) fn clip(form: &RuleTraffic, range: &RuleTraffic) -> RuleTraffic {
     RuleTraffic { protocols, ports, remotes: form.remotes.clone() }
 }
 
-pub(super) fn to_set<'a>(forms: impl IntoIterator<Item = &'a RuleTraffic>) -> PacketSet {
+pub(in crate::verify) fn to_set<'a>(forms: impl IntoIterator<Item = &'a RuleTraffic>) -> PacketSet {
     let anywhere = all_addresses();
     PacketSet::of(&forms.into_iter().map(|form| form.block(Direction::In, &anywhere)).collect::<Vec<_>>())
 }
@@ -84,7 +84,7 @@ pub(super) fn port_pieces<'a>(ranges: impl Iterator<Item = &'a RangeInclusive<u1
 }
 
 /// Describes a set as rows whose union is exactly the set: first the sources with all traffic, then by port.
-pub(super) fn to_rows(set: &PacketSet) -> Vec<RuleTraffic> {
+pub(in crate::verify) fn to_rows(set: &PacketSet) -> Vec<RuleTraffic> {
     if set.is_empty() {
         return Vec::new();
     }

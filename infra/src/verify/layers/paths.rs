@@ -32,7 +32,7 @@ impl NetworkLayer {
             Cause::Groups(_) => Some(Self::SecurityGroup),
             Cause::Acl(..) => Some(Self::NetworkAcl),
             Cause::NoRoute | Cause::Route(_) | Cause::PrivatePeer(_) | Cause::DeadGateway(_) => Some(Self::Route),
-            Cause::BlockPublicAccess | Cause::NoListener | Cause::Down(..) | Cause::Unread => None,
+            Cause::BlockPublicAccess | Cause::NoListener | Cause::Down(..) | Cause::Unread | Cause::UnreadList => None,
         }
     }
 
@@ -78,6 +78,8 @@ pub struct ReachabilityRow {
     pub stop: Option<FlowBlockage>,
     /// A forbidden packet that gets through.
     pub passes: Option<Packet>,
+    /// All forbidden packets that get through.
+    pub(crate) passing: PacketSet,
 }
 
 /// The observed delivery beside what the specification asks of it.
@@ -142,6 +144,11 @@ impl Reachability {
         admitted.difference(&self.specified).difference(&self.ignored)
     }
 
+    /// Whether the route with this id takes packets of an intended flow.
+    pub(crate) fn diverts(&self, route: &str) -> bool {
+        self.blockages.iter().flatten().any(|obstacle| matches!(&obstacle.cause, Cause::Route(id) if id == route))
+    }
+
     /// Returns those of the packets that certainly arrive, even if their replies do not.
     pub(crate) fn arriving(&self, packets: &PacketSet) -> PacketSet {
         let obstacles = self.delivery.obstacles.iter().filter(|obstacle| obstacle.leg != Leg::Reply);
@@ -189,7 +196,16 @@ impl Reachability {
             let reason = flow.reason.clone();
             // Only the extra rules in cluster.yaml are limited to one direction.
             let extra = flow.only_direction.is_some();
-            rows.push(ReachabilityRow { reason, from, to, must_pass: true, extra, stop: first_stop(), passes: None });
+            rows.push(ReachabilityRow {
+                reason,
+                from,
+                to,
+                must_pass: true,
+                extra,
+                stop: first_stop(),
+                passes: None,
+                passing: PacketSet::none(),
+            });
         }
         rows
     }
@@ -213,6 +229,7 @@ impl Reachability {
                     extra: false,
                     stop: None,
                     passes: familiar_witness(network, &passing),
+                    passing,
                 });
             }
         }

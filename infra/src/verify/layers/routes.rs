@@ -1,8 +1,8 @@
 //! Finds a subnet's route table, and the packets that each route carries.
 //!
 //! The longest prefix wins, and the VPC's own block is always local. A prefix list counts as its entries, which yield to
-//! a CIDR route of the same length. `delivery` adds the routes of gateway endpoints. This module knows nothing about
-//! intended traffic.
+//! a CIDR route of the same length. A propagated route yields to both. `delivery` adds the routes of gateway endpoints.
+//! This module knows nothing about intended traffic.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -42,6 +42,8 @@ pub(crate) struct ResolvedRoute {
     /// The prefix list of which `destination` is an entry.
     pub(crate) list: Option<String>,
     pub(crate) target: NextHop,
+    /// Whether a VPN gateway has added the route.
+    pub(crate) is_propagated: bool,
     /// The packets that match `destination` and no longer prefix.
     pub(crate) packets: PacketSet,
 }
@@ -140,6 +142,11 @@ pub(crate) fn resolve_table_routes(snapshot: &Snapshot, local: IpNet, table: &st
             );
         }
     }
+
+    let propagated = snapshot.surroundings.neighbours.as_ref().and_then(|neighbours| neighbours.propagated.get(table));
+    for (destination, target) in propagated.into_iter().flatten() {
+        resolved.add(format!("{table}/{destination}"), destination, target, None);
+    }
     resolved.with_local_route(local).with_packets()
 }
 
@@ -163,6 +170,7 @@ impl ResolvedRouteTable {
 
     /// Adds a route. Its packets depend on the other routes, so they stay empty until [`Self::with_packets`] runs.
     fn add(&mut self, id: String, destination: &str, target: &RouteTarget, lists: Option<&PrefixLists>) {
+        let is_propagated = target.is_propagated();
         let target = match target {
             RouteTarget::InternetGateway(id) => NextHop::InternetGateway(id.to_string()),
             RouteTarget::NatGateway(id) => NextHop::NatGateway(id.to_string()),
@@ -171,7 +179,8 @@ impl ResolvedRouteTable {
             RouteTarget::Other(id) => NextHop::Other(id.clone()),
         };
         if let Ok(destination) = destination.parse() {
-            return self.routes.push(ResolvedRoute { id, destination, list: None, target, packets: PacketSet::none() });
+            let packets = PacketSet::none();
+            return self.routes.push(ResolvedRoute { id, destination, list: None, target, is_propagated, packets });
         }
 
         let is_of_gateway_endpoint = matches!(&target, NextHop::Other(id) if id.starts_with("vpce-"));
@@ -186,12 +195,13 @@ impl ResolvedRouteTable {
             destination: *entry,
             list: Some(destination.to_owned()),
             target: target.clone(),
+            is_propagated,
             packets: PacketSet::none(),
         }));
     }
 
     fn with_local_route(mut self, local: IpNet) -> Self {
-        if !self.routes.iter().any(|route| route.destination == local && route.list.is_none()) {
+        if !self.routes.iter().any(|route| route.destination == local && route.list.is_none() && !route.is_propagated) {
             self.add(LOCAL.to_owned(), &local.to_string(), &RouteTarget::Other(LOCAL.to_owned()), None);
         }
         self
@@ -199,8 +209,15 @@ impl ResolvedRouteTable {
 
     /// Sorts the routes by precedence, and gives each the packets that no earlier one takes and no other list contests.
     fn with_packets(mut self) -> Self {
+        // The local route wins over a propagated one, even if that is more specific.
+        let local: Vec<IpNet> =
+            self.routes.iter().filter(|route| route.target == NextHop::Local).map(|route| route.destination).collect();
         self.routes
-            .sort_by_key(|route| (Reverse(route.destination.prefix_len()), route.list.is_some(), route.destination));
+            .retain(|route| !route.is_propagated || !local.iter().any(|block| block.contains(&route.destination)));
+
+        self.routes.sort_by_key(|route| {
+            (Reverse(route.destination.prefix_len()), route.is_propagated, route.list.is_some(), route.destination)
+        });
         let overlap = self.overlap_of_lists();
 
         let mut taken = PacketSet::none();

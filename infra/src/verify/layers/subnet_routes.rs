@@ -36,6 +36,8 @@ pub(crate) enum RouteClass {
     GatewayMissing,
     /// The route leads to an unintended target with this id.
     Unintended(String),
+    /// This VPN gateway propagates the route, which takes traffic of the cluster.
+    Diverting(String),
 }
 
 /// A cluster route table that at least one of its intended subnets uses.
@@ -109,6 +111,11 @@ impl RouteEvaluator<'_, '_> {
         match &resolved.target {
             NextHop::Local => RouteClass::Intended,
             NextHop::Blackhole => self.classify_blackhole(resolved),
+            // A connected network may advertise hundreds of blocks that have nothing to do with the cluster.
+            NextHop::Other(_) if resolved.is_propagated && !self.context.reachability().diverts(&resolved.id) => {
+                RouteClass::Intended
+            }
+            NextHop::Other(id) if resolved.is_propagated => RouteClass::Diverting(id.clone()),
             NextHop::Other(id) if self.is_declared_route(resolved, id) => RouteClass::Intended,
             NextHop::Other(id) => RouteClass::Unintended(id.clone()),
             NextHop::InternetGateway(id) => self.classify_internet_gateway(resolved, id),

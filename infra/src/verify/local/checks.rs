@@ -11,6 +11,7 @@ use super::{
 use crate::verify::check::Topic;
 use crate::verify::defects::MachineDefect;
 use crate::verify::explanation::Explanation;
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, Severity, Witness};
 
 /// The daemon's process name. Other local clusters may use the same addresses with different ports.
@@ -155,7 +156,8 @@ fn check_listening(explanation: &Explanation, machine: &LocalMachineSnapshot, so
     let find = |node: &VerifiedNode| {
         let absent = unbound_addresses(node, sockets);
         let defect = MachineDefect::NotListening { node: &node.name, sockets: &absent };
-        (!absent.is_empty()).then(|| finding(explanation, &node.name, &defect))
+        let extent = Extent::of_values(absent.iter().map(|(service, _)| format!("a closed {} port", service.name())));
+        (!absent.is_empty()).then(|| Finding { extent, ..finding(explanation, &node.name, &defect) })
     };
     machine.nodes.iter().filter_map(find).collect()
 }
@@ -186,7 +188,7 @@ fn check_socket_owners(
                     _ => MachineDefect::Held { node: &node.name, place: &place, socket },
                 };
                 let base = finding(explanation, &subject, &defect);
-                findings.push(Finding { because: vec![place], ..base });
+                findings.push(Finding { because: vec![place], extent: program_extent(socket), ..base });
             }
         }
     }
@@ -213,7 +215,12 @@ fn check_foreign_listeners(
         let place = format!("{} {}", socket.protocol(), socket.address);
         let defect = MachineDefect::OtherListener { place: &place, socket };
         let witness = Some(witness(socket, socket.address.ip().to_string()));
-        Some(Finding { witness, because: vec![place.clone()], ..finding(explanation, &place, &defect) })
+        Some(Finding {
+            witness,
+            because: vec![place.clone()],
+            extent: program_extent(socket),
+            ..finding(explanation, &place, &defect)
+        })
     };
     sockets.iter().filter_map(finding_if_foreign).collect()
 }
@@ -234,9 +241,19 @@ fn check_wildcard_listeners(
         let defect = MachineDefect::Everywhere { place: &place, socket };
         let witness = Some(witness(socket, address.ip().to_string()));
         let because = vec![format!("{} {}", socket.protocol(), socket.address)];
-        found.push(Finding { witness, because, ..finding(explanation, &place, &defect) });
+        found.push(Finding {
+            witness,
+            because,
+            extent: program_extent(socket),
+            ..finding(explanation, &place, &defect)
+        });
     }
     found
+}
+
+/// Names the socket's program, so that a baseline accepts no other in its place.
+fn program_extent(socket: &BoundSocket) -> Extent {
+    Extent::of_values([socket.process.as_ref().map_or("another user's program", |(_, program)| program)])
 }
 
 /// Returns a packet from this machine that the socket would receive.

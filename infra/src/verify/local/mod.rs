@@ -171,7 +171,8 @@ pub fn verify(machine: &LocalMachineSnapshot, topics: &BTreeSet<Topic>) -> Verif
         checked.push(CheckResult { id, title, outcome, findings: found.len() });
         findings.extend(found);
     }
-    let mut report = VerifyReport { verdict: VerifyVerdict::Unknown, checks: checked, findings };
+    let mut report =
+        VerifyReport { verdict: VerifyVerdict::Unknown, checks: checked, findings, suppressed: Vec::new() };
     report.sort_and_update_verdict();
     report
 }

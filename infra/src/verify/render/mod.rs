@@ -102,7 +102,7 @@ impl VerifyDocument {
     /// time of the observation in RFC 3339, and `calls` the number of API calls that it took.
     #[must_use]
     pub fn new(report: VerifyReport, cluster: String, source: ReportSource, taken: String, calls: usize) -> Self {
-        let VerifyReport { verdict, checks, findings } = report;
+        let VerifyReport { verdict, checks, findings, .. } = report;
         let specification = "cluster.yaml".to_owned();
         Self {
             verdict,

@@ -34,7 +34,8 @@ fn open_port_finding() -> Finding {
         things: Vec::new(),
         location: None,
         traffic: None,
-        admission: None,
+        extent: crate::verify::extent::Extent::default(),
+        suppressed_by: Vec::new(),
         accepted: None,
     }
 }
@@ -55,7 +56,8 @@ fn unknown_finding(id: &str) -> Finding {
         things: Vec::new(),
         location: None,
         traffic: None,
-        admission: None,
+        extent: Default::default(),
+        suppressed_by: Vec::new(),
         accepted: None,
     }
 }
@@ -82,7 +84,7 @@ fn check_result(id: &str, outcome: CheckOutcome, findings: usize) -> CheckResult
 }
 
 fn report_of(checks: Vec<CheckResult>, findings: Vec<Finding>) -> VerifyReport {
-    let mut report = VerifyReport { verdict: VerifyVerdict::Pass, checks, findings };
+    let mut report = VerifyReport { verdict: VerifyVerdict::Pass, checks, findings, suppressed: Vec::new() };
     report.sort_and_update_verdict();
     report
 }
@@ -119,7 +121,7 @@ fn screen_puts_reachable_findings_first_and_says_what_it_omits() {
     let mut reachable = Finding { id: "KV-SG-001".to_owned(), severity: Severity::Medium, ..open_port_finding() };
     reachable.witness.as_mut().expect("a witness").arrives = Some(true);
     let findings = vec![open_port_finding(), finding_with_markup(), reachable, unknown_finding("KV-FLOW-001")];
-    let report = VerifyReport { verdict: VerifyVerdict::Fail, checks: Vec::new(), findings };
+    let report = VerifyReport { verdict: VerifyVerdict::Fail, checks: Vec::new(), findings, suppressed: Vec::new() };
     let document = VerifyDocument::new(report, "dev".to_owned(), ReportSource::Live, String::new(), 0);
     let last_lines = |rows: usize| {
         let room = ReportRoom { rows, count_rows: &|text| text.lines().count() };

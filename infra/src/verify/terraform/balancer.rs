@@ -158,9 +158,15 @@ fn read_listener<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResourc
         tls_policy: policy.unwrap_or(absent).to_owned(),
         certificate: certificate.unwrap_or_else(|| Reference::Id(absent.to_owned())),
         default_status: default_status(item),
+        forwards_by_default: has_forward(item, "default_action"),
     };
     let id = reader.id(item);
     reader.add_tagged(item, id, Spec::Listener(spec));
+}
+
+/// Whether one of the actions in the blocks of this name forwards.
+fn has_forward(item: &TerraformResource, block: &str) -> bool {
+    item.values.get(block).and_then(Value::as_array).into_iter().flatten().any(|action| action["type"] == "forward")
 }
 
 /// Returns the status code if the default action is a single fixed response.
@@ -179,8 +185,9 @@ fn read_listener_rule<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformRe
     let Some(priority) = read_number(item.values.get("priority")) else {
         return reader.record_unknown(kind, item, "priority");
     };
-    let spec =
-        ListenerRule { listener, priority, paths: path_patterns(item), target_group: forward_target(reader, item) };
+    let target_group = forward_target(reader, item);
+    let forwards_otherwise = target_group.is_none() && has_forward(item, "action");
+    let spec = ListenerRule { listener, priority, paths: path_patterns(item), target_group, forwards_otherwise };
     let id = reader.id(item);
     reader.add_tagged(item, id, Spec::ListenerRule(spec));
 }

@@ -40,6 +40,8 @@ pub(super) struct TerraformResource {
     pub(super) sensitive: Vec<Value>,
     /// A tree with `true` for the values that are known only after the apply; null if the document has none.
     pub(super) unknown: Value,
+    /// Whether a plan creates the resource.
+    pub(super) is_created: bool,
 }
 
 impl TerraformResource {
@@ -224,7 +226,7 @@ fn is_written_by_terraform(json: &Value, values: &Value) -> bool {
     !uses("registry.opentofu.org") && (json.get("complete").is_some() || uses("registry.terraform.io"))
 }
 
-/// Adds what a plan's changes mark as sensitive or unknown.
+/// Adds what a plan's changes mark as sensitive, unknown or created.
 fn add_marks<'a>(plan: &Value, items: impl Iterator<Item = &'a mut TerraformResource>) {
     // A deposed object is the old half of a replacement, and shares its address with the current one.
     let current = array_items(plan, "resource_changes").filter(|resource| resource.get("deposed").is_none());
@@ -234,6 +236,7 @@ fn add_marks<'a>(plan: &Value, items: impl Iterator<Item = &'a mut TerraformReso
         let Some(change) = changes.get(item.address.as_str()) else { continue };
         item.sensitive.extend(change.get("after_sensitive").filter(|marks| has_mark(marks)).cloned());
         item.unknown = change["after_unknown"].clone();
+        item.is_created = array_items(change, "actions").any(|action| action == "create");
         normalize_unknown_values(&mut item.values, &item.unknown);
     }
 }
@@ -321,6 +324,7 @@ fn parse_resource(resource: &Value, module: &Value, values: &Value, sensitive: &
         values: values.as_object().cloned().unwrap_or_default(),
         sensitive: if has_mark(sensitive) { vec![sensitive.clone()] } else { Vec::new() },
         unknown: Value::Null,
+        is_created: false,
     })
 }
 

@@ -21,6 +21,10 @@ pub fn known_refusal(text: &str) -> Option<ReadError> {
     }
 
     let document: Value = serde_json::from_str(text).ok()?;
+    if document.get("encrypted_data").is_some() {
+        return Some(ReadError::Encrypted);
+    }
+
     let version = document["version"].as_u64().filter(|version| *version < STATE_VERSION)?;
     let modules = document["modules"].as_array();
     let has_resources =

@@ -31,7 +31,7 @@ pub(crate) use inventory::read_all_groups;
 pub use {
     formats::known_refusal,
     inventory::{UndecidedBlocks, read_all_groups_with_source, read_unit},
-    source::SourceFiles,
+    source::{SourceFiles, UnitFile},
 };
 
 use super::snapshot::{FORMAT, MAX_BYTES, Snapshot, Surroundings};
@@ -73,6 +73,8 @@ pub enum ReadError {
     BackendSettings,
     #[error("it has the extra lines that the wrapper of the setup-terraform action prints")]
     WrapperOutput,
+    #[error("OpenTofu has encrypted it")]
+    Encrypted,
 }
 
 /// Translates one Terraform resource into snapshot resources.

@@ -311,6 +311,11 @@ impl<'a> ResourceReader<'a> {
         }
     }
 
+    /// Returns the name of a resource's provider configuration, if the document says.
+    pub(super) fn provider_of(&self, item: &'a TerraformResource) -> Option<&'a str> {
+        self.resolver.provider_of(item)
+    }
+
     /// Returns all resources to which an unknown attribute may refer.
     pub(super) fn candidates(
         &self,

@@ -277,6 +277,12 @@ impl<'a> ReferenceResolver<'a> {
         self.configuration_of(item).is_some_and(|(_, resource)| resource["expressions"].get(name).is_some())
     }
 
+    /// Returns the name of a resource's provider configuration, such as `aws.west`.
+    pub(super) fn provider_of(&self, item: &'a TerraformResource) -> Option<&'a str> {
+        // Before Terraform 1.2, the key starts with the module's address even if the provider is inherited.
+        self.configuration_of(item)?.1["provider_config_key"].as_str()?.rsplit(':').next()
+    }
+
     /// Resolves an expression of [`KEY_RESOLVED_EXPRESSIONS`]: one segment of `item`'s own key, such as `a` in `a/b`,
     /// is the key of the target. Returns `None` for any other expression.
     fn by_own_key(

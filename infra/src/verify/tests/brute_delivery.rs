@@ -2,6 +2,7 @@
 //!
 //! It combines the oracles for security groups, ACLs and routes, and shares no code with the layers.
 
+use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
@@ -47,6 +48,7 @@ pub(super) struct PathOracle<'a> {
     hosts: Vec<IpAddr>,
     /// The source ports that a NAT gateway tries.
     nat_ports: &'a [u16],
+    has_met_unread_list: Cell<bool>,
 }
 
 fn specs(fixture: &VerifyFixture) -> impl Iterator<Item = &Spec> {
@@ -82,7 +84,7 @@ impl<'a> PathOracle<'a> {
                 public_access_block: subnet.public_access_block,
             });
         }
-        Self { fixture, subnets, hosts, nat_ports }
+        Self { fixture, subnets, hosts, nat_ports, has_met_unread_list: Cell::default() }
     }
 
     /// Follows the packet that opens a connection.
@@ -171,8 +173,19 @@ impl<'a> PathOracle<'a> {
         })
     }
 
+    /// Whether a prefix list that was not read may reroute the packet or its reply.
+    pub(super) fn meets_unread_list(&self, packet: Packet) -> bool {
+        self.has_met_unread_list.set(false);
+        self.connection(packet);
+        self.has_met_unread_list.get()
+    }
+
     fn unread_lists(&self, packet: Packet) -> Fate {
-        if may_be_rerouted(self.fixture, &packet) { Fate::Uncertain } else { Fate::Arrives }
+        if !may_be_rerouted(self.fixture, &packet) {
+            return Fate::Arrives;
+        }
+        self.has_met_unread_list.set(true);
+        Fate::Uncertain
     }
 
     fn internet_gateway(&self, subnet: &RawSubnet, local: IpAddr, remote: IpAddr) -> Fate {

@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use super::fixture::VerifyFixture;
 use crate::observed::ResourceStatus;
 use crate::resource::{Direction, Kind, NetworkAclEntry, PortRange, Reference, Route, RouteTarget, Spec};
-use crate::verify::finding::{Finding, Witness};
+use crate::verify::finding::{Finding, FindingStatus, Witness};
 use packets::Packet;
 
 /// An ACL entry with its raw fields.
@@ -27,7 +27,7 @@ pub(crate) fn confirm_witness(fixture: &VerifyFixture, finding: &Finding) -> Res
     let Some(witness) = &finding.witness else {
         let needs = ["KV-NACL-001", "KV-NACL-002", "KV-NACL-003", "KV-NACL-007"];
         let routes = ["KV-NET-005", "KV-NET-006", "KV-NET-007", "KV-NET-008", "KV-NET-009"];
-        let proves = needs.iter().chain(&routes).any(|id| *id == finding.id);
+        let proves = finding.status == FindingStatus::Fail && needs.iter().chain(&routes).any(|id| *id == finding.id);
         return if proves { Err("has no witness".to_owned()) } else { Ok(()) };
     };
     let packet = witness.packet.ok_or("a witness without its packet")?;
@@ -221,12 +221,16 @@ struct MatchingRoute<'a> {
     target: &'a RouteTarget,
 }
 
-/// Returns the routes in the sender's table, except those of gateway endpoints by prefix list.
-fn sender_routes<'a>(fixture: &'a VerifyFixture, packet: &Packet) -> Vec<&'a Route> {
-    let tables: Vec<String> = match subnet_of(fixture, packet.source) {
+fn sender_tables(fixture: &VerifyFixture, packet: &Packet) -> Vec<String> {
+    match subnet_of(fixture, packet.source) {
         Some((subnet, _)) => vec![subnet_route_table(fixture, &subnet)],
         None => fixture.snapshot.observed.of(Kind::RouteTable).map(|found| found.id.clone()).collect(),
-    };
+    }
+}
+
+/// Returns the routes in the sender's table, except those of gateway endpoints by prefix list.
+fn sender_routes<'a>(fixture: &'a VerifyFixture, packet: &Packet) -> Vec<&'a Route> {
+    let tables = sender_tables(fixture, packet);
     let mut routes = Vec::new();
     for found in fixture.snapshot.observed.of(Kind::Route) {
         let Spec::Route(route) = &found.spec else { continue };
@@ -259,7 +263,19 @@ fn matching_routes<'a>(fixture: &'a VerifyFixture, packet: &Packet) -> Vec<Match
             }
         }
     }
-    matching.sort_by_key(|route| std::cmp::Reverse((route.length, route.is_cidr)));
+
+    let propagated = &fixture.snapshot.surroundings.neighbours.as_ref().expect("taken").propagated;
+    for (destination, target) in
+        sender_tables(fixture, packet).iter().filter_map(|table| propagated.get(table)).flatten()
+    {
+        let block: IpNet = destination.parse().expect("a block");
+        if block.contains(&packet.destination) {
+            matching.push(MatchingRoute { length: block.prefix_len(), is_cidr: true, target });
+        }
+    }
+
+    matching.retain(|route| !(route.target.is_propagated() && vpc.contains(&packet.destination)));
+    matching.sort_by_key(|route| std::cmp::Reverse((route.length, !route.target.is_propagated(), route.is_cidr)));
     matching
 }
 

@@ -31,9 +31,24 @@ impl VerifyFixture {
         self.network = network;
         self.snapshot.observed = CloudModel::of(&self.desired).observed;
         self.snapshot.observed.found.extend(owners);
+        self.add_propagated_owner_routes();
         let prefix_lists = self.snapshot.surroundings.prefix_lists.take();
         self.snapshot.surroundings = Surroundings { prefix_lists, ..self.build_surroundings() };
         self
+    }
+
+    /// An owner's table lists a propagated route like any other, unless a static one has the same destination.
+    fn add_propagated_owner_routes(&mut self) {
+        let neighbours = self.snapshot.surroundings.neighbours.take().expect("taken");
+        for (table, routes) in neighbours.propagated {
+            for (destination, target) in routes {
+                let route = Route { table: Reference::Id(table.clone()), destination, target };
+                let is_rival = |found: &ObservedResource| matches!(&found.spec, Spec::Route(other) if (&other.table, &other.destination) == (&route.table, &route.destination));
+                if !self.snapshot.observed.found.iter().any(is_rival) {
+                    self.add(&format!("{table}/{}", route.destination), Spec::Route(route));
+                }
+            }
+        }
     }
 
     fn network_in_existing_vpc(&self) -> Network {

@@ -70,6 +70,8 @@ impl VerifyFixture {
             groups: Some(BTreeMap::new()),
             neighbours: Some(neighbours),
             target_health: Some(registrations.map(|one| (one.id.clone(), "healthy".to_owned())).collect()),
+            target_groups: Some(Vec::new()),
+            buckets: Some(Vec::new()),
             vpc_ipv6: Vec::new(),
             unseen: Vec::new(),
         }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::fixture::VerifyFixture;
-use super::{SeededDefect, defects, finding_check_ids, fixture_with_edits};
+use super::{SeededDefect, defects, finding_check_ids, fixture_with_edits, is_deep, on_sample};
 use crate::plan::Risk;
 use crate::plan::tests::cloud_model::CloudModel;
 use crate::resource::{Kind, Reference, Spec};
@@ -110,25 +110,16 @@ const SAMPLE_STRIDE: usize = 4;
 fn every_defect_is_repaired_step_by_step_and_no_flow_is_cut() {
     // Unknown findings cannot be repaired, and equivalent rules need no repair.
     let seen = |defect: &SeededDefect| !defect.expected.is_empty() && !defect.expected.contains('?');
-    let is_deep = std::env::var("KVSTORE_DEEP").is_ok_and(|value| value == "1");
-    let defects: Vec<SeededDefect> = defects().filter(seen).step_by(if is_deep { 1 } else { SAMPLE_STRIDE }).collect();
-    // Each defect takes a second in a debug build, so use one thread per CPU.
-    let workers = std::thread::available_parallelism().map_or(1, usize::from);
-    let outcomes: Vec<_> = std::thread::scope(|scope| {
-        let share = |worker| defects.iter().skip(worker).step_by(workers);
-        let work = |worker| scope.spawn(move || share(worker).map(repair_fully).collect::<Vec<_>>());
-        let running: Vec<_> = (0..workers).map(work).collect();
-        running.into_iter().flat_map(|worker| worker.join().expect("no panic")).collect()
-    });
+    let outcomes = on_sample(&defects().filter(seen).collect::<Vec<_>>(), SAMPLE_STRIDE, repair_fully);
     let wrong: Vec<&str> = outcomes.iter().filter_map(|(wrong, _)| wrong.as_deref()).collect();
     let repaired = outcomes.iter().filter(|(_, stays)| stays.is_empty()).count();
     let left: BTreeSet<&String> = outcomes.iter().flat_map(|(_, stays)| stays).collect();
     assert!(wrong.is_empty(), "{} repairs:\n{}", wrong.len(), wrong.join("\n"));
     assert!(repaired * 2 > outcomes.len(), "{repaired} of {} defects were repaired whole", outcomes.len());
-    if !is_deep {
+    if !is_deep() {
         return;
     }
     // The remaining findings concern foreign resources or need a user's decision.
-    insta::assert_debug_snapshot!(left.into_iter().map(String::as_str).collect::<Vec<_>>().join(" "), @r#""KV-CLUSTER-002 KV-CLUSTER-003 KV-EC2-002 KV-EC2-003 KV-EC2-005 KV-EC2-008 KV-EC2-009 KV-EC2-010 KV-EC2-011 KV-FLOW-003 KV-LB-002 KV-LB-003 KV-LB-005 KV-LB-007 KV-LB-009 KV-LB-011 KV-NET-001 KV-NET-002 KV-NET-004 KV-NET-012 KV-NET-014 KV-REACH-001 KV-SG-012 KV-SG-015 KV-SG-021 KV-TAG-001 KV-TAG-003 KV-TAG-004 KV-TAG-005""#);
+    insta::assert_debug_snapshot!(left.into_iter().map(String::as_str).collect::<Vec<_>>().join(" "), @r#""KV-CLUSTER-002 KV-CLUSTER-003 KV-EC2-002 KV-EC2-003 KV-EC2-005 KV-EC2-008 KV-EC2-009 KV-EC2-010 KV-EC2-011 KV-FLOW-003 KV-LB-002 KV-LB-003 KV-LB-005 KV-LB-007 KV-LB-009 KV-LB-011 KV-LB-012 KV-NET-001 KV-NET-002 KV-NET-004 KV-NET-009 KV-NET-012 KV-NET-014 KV-REACH-001 KV-S3-007 KV-S3-008 KV-SG-012 KV-SG-015 KV-SG-021 KV-TAG-001 KV-TAG-003 KV-TAG-004 KV-TAG-005""#);
     assert!(repaired > 150, "{repaired} defects were repaired whole");
 }

@@ -6,6 +6,7 @@
 mod brute;
 mod brute_delivery;
 mod brute_paths;
+mod denied_reads;
 mod diagram;
 mod edits;
 mod existing_vpc;
@@ -18,6 +19,7 @@ mod random_edits;
 mod sg_laws;
 mod traffic_matrix;
 mod unattended;
+mod worsening;
 
 use std::collections::BTreeSet;
 
@@ -34,7 +36,8 @@ type FindingOracle = fn(&VerifyFixture, &Finding) -> Result<(), String>;
 
 /// Every edit by name, topic by topic.
 fn edits() -> Vec<(&'static str, Edit)> {
-    [edits::sg::EDITS, edits::attributes::EDITS, edits::nacls::EDITS, edits::network::EDITS].concat()
+    [edits::sg::EDITS, edits::attributes::EDITS, edits::nacls::EDITS, edits::network::EDITS, edits::surroundings::EDITS]
+        .concat()
 }
 
 /// The data files that list the seeded defects.
@@ -98,6 +101,21 @@ fn defects() -> impl Iterator<Item = SeededDefect> {
             SeededDefect { file, line, edits, expected: expected.trim() }
         })
     })
+}
+
+/// Applies `test` to every `stride`th case, or to all if `KVSTORE_DEEP=1` is set, with one thread per CPU.
+fn on_sample<C: Sync, R: Send>(cases: &[C], stride: usize, test: impl Fn(&C) -> R + Sync) -> Vec<R> {
+    let sample: Vec<&C> = cases.iter().step_by(if is_deep() { 1 } else { stride }).collect();
+    let workers = std::thread::available_parallelism().map_or(1, usize::from);
+    let run_share = |worker| sample.iter().skip(worker).step_by(workers).map(|case| test(case)).collect::<Vec<_>>();
+    std::thread::scope(|scope| {
+        let running: Vec<_> = (0..workers).map(|worker| scope.spawn(move || run_share(worker))).collect();
+        running.into_iter().flat_map(|worker| worker.join().expect("no panic")).collect()
+    })
+}
+
+fn is_deep() -> bool {
+    std::env::var("KVSTORE_DEEP").is_ok_and(|value| value == "1")
 }
 
 /// Returns the healthy network after these semicolon-separated edits.

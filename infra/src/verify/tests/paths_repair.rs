@@ -10,8 +10,9 @@ use crate::plan::tests::cloud_model::CloudModel;
 use crate::plan::{Plan, Risk};
 use crate::verify::fix::plan_repair;
 
-/// Defects that need more than their finding's steps: replacing a VPC or subnet replaces everything in it.
-const EXCLUDED_EDITS: [&str; 4] = ["subnet/", "vpc/", "copy-resource", "neighbour"];
+/// Defects that need more than their finding's steps: replacing a VPC or subnet replaces everything in it. Only
+/// its VPN gateway can withdraw a propagated route.
+const EXCLUDED_EDITS: [&str; 5] = ["subnet/", "vpc/", "copy-resource", "neighbour", "route-propagate"];
 
 /// Repairs all findings, verifies again, and returns the remaining ids.
 fn findings_after_repair(fixture: &VerifyFixture) -> BTreeSet<String> {
@@ -31,7 +32,7 @@ fn findings_after_repair(fixture: &VerifyFixture) -> BTreeSet<String> {
 #[test]
 fn one_fix_run_repairs_acl_and_route_defects() {
     let lines = [include_str!("defects/nacls.txt"), include_str!("defects/network.txt")];
-    let lines = lines.iter().flat_map(|text| text.lines()).filter(|line| line.contains("=>"));
+    let lines = lines.iter().flat_map(|text| text.lines()).filter(|line| line.contains("=>") && !line.contains('?'));
     let mut tried = 0;
     for line in lines.filter(|line| !line.starts_with('#') && !EXCLUDED_EDITS.iter().any(|word| line.contains(word))) {
         let (edits, _) = line.split_once("=>").expect("an arrow");

@@ -9,7 +9,7 @@ use infra::network::{Day, Waiver};
 use infra::verify::baseline::{self, Baseline};
 use infra::verify::finding::{Finding, FindingStatus, VerifyReport, VerifyVerdict};
 use infra::verify::render::{VerifyDocument, severity_name};
-use infra::verify::{admission, waive};
+use infra::verify::{extent, waive};
 
 use super::files;
 use super::options::{FailureThreshold, VerifyOptions};
@@ -38,6 +38,8 @@ pub(super) struct EvaluatedReport {
     pub(super) document: VerifyDocument,
     /// Notes about the input, and about unused waivers and baseline entries.
     pub(super) notes: Vec<String>,
+    /// The findings that others explain. The document leaves them out, but a baseline records them.
+    pub(super) suppressed: Vec<Finding>,
 }
 
 impl AcceptanceRules {
@@ -60,7 +62,10 @@ impl AcceptanceRules {
         observation: &VerifyObservation,
     ) -> Result<EvaluatedReport, CommandError> {
         let mut notes = observation.notes.clone();
-        let report = self.accept(subject.run_checks(observation), subject, &mut notes)?;
+        let mut report = self.accept(subject.run_checks(observation), subject, &mut notes)?;
+        report.apply_threshold(self.threshold.severity);
+        let suppressed = std::mem::take(&mut report.suppressed);
+
         let mut document = VerifyDocument::new(
             report,
             subject.name(observation),
@@ -75,11 +80,11 @@ impl AcceptanceRules {
         document.exit_code = findings_exit_code(&document, self.threshold) as u8;
         notes.extend(harmless_unknowns_note(&document, self.threshold));
         document.notes = [subject.warnings(), &notes].concat();
-        Ok(EvaluatedReport { document, notes })
+        Ok(EvaluatedReport { document, notes, suppressed })
     }
 
     /// Marks the findings that a waiver or the baseline accepts. `notes` gets the expired and unused entries, and
-    /// those that accept an extra group whatever it admits.
+    /// the waivers that accept an extra group whatever it admits.
     fn accept(
         &self,
         report: VerifyReport,
@@ -95,7 +100,7 @@ impl AcceptanceRules {
             report = compared.report;
         }
 
-        notes.extend(admission::unlimited_acceptance_notes(&report, self.baseline.as_ref()));
+        notes.extend(extent::unlimited_waiver_notes(&report));
         Ok(report)
     }
 
@@ -208,13 +213,13 @@ fn harmless_unknowns_note(document: &VerifyDocument, threshold: FailureThreshold
 pub(super) fn write_baseline(
     session: &Session,
     verify: &VerifyOptions,
-    document: &VerifyDocument,
+    evaluated: &EvaluatedReport,
     sensitive: &[String],
 ) -> Result<(), CommandError> {
     let Some(path) = &verify.write_baseline else { return Ok(()) };
-    let VerifyDocument { verdict, checks, findings, .. } = document.clone();
-    let mut baseline = Baseline::of(&VerifyReport { verdict, checks, findings }, &now_rfc3339());
-    baseline.mask_sources(sensitive);
+    let VerifyDocument { verdict, checks, findings, .. } = evaluated.document.clone();
+    let report = VerifyReport { verdict, checks, findings, suppressed: evaluated.suppressed.clone() };
+    let baseline = Baseline::of(&report, &now_rfc3339(), sensitive);
 
     let text = baseline.to_json().map_err(|error| CommandError::failed("cannot write the baseline").because(&error))?;
     files::write(path, &text)?;
@@ -251,7 +256,8 @@ mod tests {
             things: Vec::new(),
             location: None,
             traffic: None,
-            admission: None,
+            extent: extent::Extent::default(),
+            suppressed_by: Vec::new(),
             accepted: accepted.then_some(by),
         }
     }
@@ -268,7 +274,7 @@ mod tests {
             let title = String::new();
             let checks =
                 vec![CheckResult { id: "KV-SG-001".to_owned(), title, outcome: CheckOutcome::Pass, findings: 0 }];
-            let report = VerifyReport { verdict, checks, findings };
+            let report = VerifyReport { verdict, checks, findings, suppressed: Vec::new() };
             let document = VerifyDocument::new(report, "dev".to_owned(), ReportSource::Live, String::new(), 0);
             let threshold = FailureThreshold { severity: threshold, is_explicit: true };
             assert_eq!(findings_exit_code(&document, threshold), expected, "{document:?}");

@@ -34,6 +34,7 @@ pub(super) struct AllGroupsScope {
     suggests_clusters: bool,
     source_dir: Option<PathBuf>,
     undecided_blocks: UndecidedBlocks,
+    allows_missing_units: bool,
     region: Option<String>,
     profile: Option<String>,
 }
@@ -62,6 +63,10 @@ impl AllGroupsScope {
         if verify.strict && !matches!(from, Input::TerraformPlan(_) | Input::TerraformState(_)) {
             return Err(CommandError::usage("--strict needs a Terraform plan or state").hint("omit --strict"));
         }
+        if verify.allow_missing_units && !matches!(from, Input::TerraformPlan(_)) {
+            return Err(CommandError::usage("--allow-missing-units needs the plans of Terragrunt")
+                .hint("omit --allow-missing-units"));
+        }
         if verify.source_dir.is_some() && !matches!(from, Input::TerraformPlan(_) | Input::TerraformState(_)) {
             return Err(CommandError::usage("--source-dir needs a Terraform plan or state").hint("omit --source-dir"));
         }
@@ -86,6 +91,7 @@ impl AllGroupsScope {
             // Some Terraform blocks have no instances and a `count` that cannot be evaluated. They normally count as
             // turned off, but `--strict` assumes that a targeted plan may have left them out.
             undecided_blocks: if verify.strict { UndecidedBlocks::MaybeLeftOut } else { UndecidedBlocks::TurnedOff },
+            allows_missing_units: verify.allow_missing_units,
             region: verify.region.clone(),
             profile: None,
         };
@@ -161,7 +167,10 @@ impl AllGroupsScope {
             self.suggest_clusters(session, &unit.text, &format!("{source} {}", quote_path(&unit.path)));
         }
 
+        let is_plan = *expected == SnapshotSource::TerraformPlan;
+        let missing_units = if is_plan { self.missing_units(path, &units, &mut notes) } else { Vec::new() };
         let (mut merged, any_unit_has_source) = self.merge_units(units, expected)?;
+        merged.inventory.missing_units = missing_units;
         // Terragrunt's generated files are in no repository, so findings point to the file of their unit or stack.
         merged.inventory.locations.values_mut().for_each(terragrunt::leave_generated_files);
         if let Some(dir) = &self.source_dir
@@ -179,6 +188,16 @@ impl AllGroupsScope {
             calls: 0,
             notes,
         })
+    }
+
+    /// Returns the units that left no plan, or lists them in `notes` if that is allowed.
+    fn missing_units(&self, path: &Path, units: &[input::UnitInput], notes: &mut Vec<String>) -> Vec<String> {
+        let mut missing = input::missing_units(path, self.source_dir.as_deref(), units, notes);
+        if self.allows_missing_units && !missing.is_empty() {
+            notes.push(format!("units that left no plan are not checked: {}", missing.join(", ")));
+            missing.clear();
+        }
+        missing
     }
 
     fn read_listing(&self, session: &Session, path: &Path) -> Result<GroupsObservation, CommandError> {

@@ -84,6 +84,38 @@ pub(super) async fn read_units(
     Ok(numbered_units(documents, path, root, dirs))
 }
 
+/// Names the units of Terragrunt that have no plan among the `units` that were read from `path`. `notes` gets the reason
+/// if that cannot be told.
+pub(super) fn missing_units(
+    path: &Path,
+    source_dir: Option<&Path>,
+    units: &[UnitInput],
+    notes: &mut Vec<String>,
+) -> Vec<String> {
+    let root = source_dir.unwrap_or(Path::new("."));
+    if is_stdin(path) || !path.is_dir() {
+        // One document is the plan of one unit. Several have no names, so they can only be counted.
+        let expected = if units.len() > 1 { terragrunt::planned_units(root).len() } else { 0 };
+        return (units.len()..expected).map(|index| numbered_name(index + 1)).collect();
+    }
+
+    // The plans may also lie in the units themselves.
+    let has_plan = |name: &String| units.iter().any(|unit| unit.name == *name);
+    for dir in [root, path] {
+        let expected = terragrunt::planned_units(dir).into_iter().map(|unit| unit.display().to_string());
+        let (present, missing): (Vec<String>, Vec<String>) = expected.partition(has_plan);
+        if !present.is_empty() {
+            return missing.into_iter().map(|name| if name.is_empty() { ".".to_owned() } else { name }).collect();
+        }
+    }
+    notes.push("the units were not found; with --source-dir DIR, a unit that left no plan is noticed".to_owned());
+    Vec::new()
+}
+
+fn numbered_name(number: usize) -> String {
+    format!("unit{number}")
+}
+
 /// Makes a unit of each document in the file at `path`. Terragrunt's output does not say which unit a document is from,
 /// so the units are numbered. The configuration of each is sought in all units below `root`, then in `fallback_dirs`.
 fn numbered_units(documents: Vec<&str>, path: &Path, root: &Path, fallback_dirs: Vec<PathBuf>) -> Vec<UnitInput> {
@@ -92,7 +124,7 @@ fn numbered_units(documents: Vec<&str>, path: &Path, root: &Path, fallback_dirs:
     let mut units = Vec::new();
     for (text, number) in documents.into_iter().zip(1..) {
         units.push(UnitInput {
-            name: format!("unit{number}"),
+            name: numbered_name(number),
             path: path.to_owned(),
             text: text.to_owned(),
             dirs: dirs.clone(),
@@ -208,6 +240,10 @@ pub(super) fn terraform_read_error(path: &Path, error: &ReadError) -> CommandErr
         ReadError::WrapperOutput => {
             "set `terraform_wrapper: false` in the setup-terraform step, and create the file again".to_owned()
         }
+        ReadError::Encrypted => format!(
+            "decrypt it in the directory of its configuration: tofu show -json {} > decrypted.json",
+            path.display()
+        ),
         _ => TERRAFORM_HINT.to_owned(),
     })
 }

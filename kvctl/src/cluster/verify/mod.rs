@@ -57,7 +57,7 @@ pub(super) async fn run(
         && let Some(cluster) = request
     {
         // AWS may hold a newer specification than this machine, so the subject is resolved again after fetching it.
-        super::aws::refresh_specification(session, cluster).await;
+        super::aws::refresh_specification(session, cluster).await?;
         subject = source::resolve(session, request, verify, input)?;
     }
 
@@ -84,9 +84,10 @@ async fn verify_once(
 ) -> Result<Exit, CommandError> {
     let observation = subject.observe(session).await?;
     source::save_snapshot(session, verify, &observation)?;
-    let acceptance::EvaluatedReport { mut document, notes } = rules.evaluate(subject, &observation)?;
-    acceptance::write_baseline(session, verify, &document, &observation.sensitive)?;
+    let evaluated = rules.evaluate(subject, &observation)?;
+    acceptance::write_baseline(session, verify, &evaluated, &observation.sensitive)?;
 
+    let acceptance::EvaluatedReport { mut document, notes, .. } = evaluated;
     subject.advise_all_groups(&mut document);
     document.redact(&observation.sensitive);
     notes.iter().for_each(|note| session.ui.note(infra::verify::render::redact_text(note, &observation.sensitive)));

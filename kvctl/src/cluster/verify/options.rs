@@ -47,6 +47,8 @@ pub(crate) struct VerifyOptions {
     pub(crate) source_dir: Option<PathBuf>,
     /// Count what a plan does not show as unknown: groups of other stacks, and blocks that -target may have left out.
     pub(crate) strict: bool,
+    /// Pass although some units of Terragrunt left no plan.
+    pub(crate) allow_missing_units: bool,
     /// Print the command for each kvstore cluster among all groups.
     pub(crate) suggests_clusters: bool,
     /// The AWS region whose security groups are checked.

@@ -6,12 +6,16 @@
 
 use std::path::{Path, PathBuf};
 
+use glob::{MatchOptions, Pattern};
 use infra::verify::finding::SourceLocation;
+use infra::verify::terraform::UnitFile;
 
 const CACHE: &str = ".terragrunt-cache";
 const UNIT_FILE: &str = "terragrunt.hcl";
 const STACK_DIR: &str = ".terragrunt-stack";
 const STACK_FILE: &str = "terragrunt.stack.hcl";
+/// Lists the directories that `run --all` leaves out, as one pattern on each line.
+const EXCLUDES_FILE: &str = ".terragrunt-excludes";
 /// The directories that tools manage, which hold only copies of units and plans.
 const TOOL_DIRS: [&str; 3] = [CACHE, ".terraform", ".git"];
 /// Terragrunt writes this file into each working directory.
@@ -62,6 +66,37 @@ pub(super) fn working_dirs(unit: &Path) -> Vec<PathBuf> {
 /// All units at or below a directory.
 pub(super) fn units(dir: &Path) -> Vec<PathBuf> {
     dirs_with(dir, &[UNIT_FILE], 0, &mut Vec::new())
+}
+
+/// The units that `run --all` plans in `root`, relative to it.
+pub(super) fn planned_units(root: &Path) -> Vec<PathBuf> {
+    let excludes = text_file::read(&root.join(EXCLUDES_FILE), MAX_UNIT_FILE_BYTES).unwrap_or_default();
+    let pattern = |line: &str| Pattern::new(line.trim().trim_start_matches("./").trim_end_matches('/')).ok();
+    let patterns: Vec<Pattern> = excludes.lines().filter_map(pattern).collect();
+    let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+    let is_listed = |unit: &Path| patterns.iter().any(|pattern| pattern.matches_path_with(unit, options));
+
+    let all = units(root);
+    let planned = all.iter().filter(|unit| is_planned(unit, &all)).filter_map(|unit| unit.strip_prefix(root).ok());
+    planned.filter(|unit| !is_listed(unit) && !is_hidden(unit)).map(Path::to_owned).collect()
+}
+
+/// Whether a directory's own file lets Terragrunt plan it. A root file only holds settings for the units below it.
+fn is_planned(unit: &Path, all_units: &[PathBuf]) -> bool {
+    let text = text_file::read(&unit.join(UNIT_FILE), MAX_UNIT_FILE_BYTES);
+    let file = text.map(|text| UnitFile::parse(&text)).unwrap_or_default();
+
+    let has_units_below = all_units.iter().any(|other| other != unit && other.starts_with(unit));
+    let is_module_file =
+        |entry: std::fs::DirEntry| entry.path().extension().is_some_and(|end| end == "tf" || end == "tofu");
+    let has_module = || std::fs::read_dir(unit).is_ok_and(|entries| entries.flatten().any(is_module_file));
+    let is_root = file.may_be_root && has_units_below && !has_module();
+    !is_root && !file.is_excluded
+}
+
+/// Terragrunt searches no hidden directory but that of a stack.
+fn is_hidden(unit: &Path) -> bool {
+    unit.iter().any(|part| part.as_encoded_bytes().starts_with(b".") && part != STACK_DIR)
 }
 
 /// The plans that `run --all` wrote into a directory. `notes` gets the parts that were not searched.

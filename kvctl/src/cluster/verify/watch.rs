@@ -185,7 +185,8 @@ mod tests {
             things: Vec::new(),
             location: None,
             traffic: None,
-            admission: None,
+            extent: Default::default(),
+            suppressed_by: Vec::new(),
             accepted: None,
         }
     }

@@ -83,9 +83,16 @@ impl VerifyArgs {
 
     /// Refuses what the grammar had to accept, because the name might have been a file.
     fn check_scope(&self) -> Result<(), CommandError> {
-        if !self.all_groups && !self.changes && (self.strict || self.source_dir.is_some()) {
+        if self.all_groups || self.changes {
+            return Ok(());
+        }
+        if self.strict || self.source_dir.is_some() {
             return Err(CommandError::usage("--strict and --source-dir do not apply to the checks of a cluster")
                 .hint("omit them, or check a plan with --all-groups or --changes"));
+        }
+        if self.allow_missing_units {
+            return Err(CommandError::usage("--allow-missing-units does not apply to the checks of a cluster")
+                .hint("omit it, or check Terragrunt's plans with --all-groups or --changes"));
         }
         Ok(())
     }

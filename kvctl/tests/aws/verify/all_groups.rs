@@ -9,7 +9,7 @@ const LIVE: &str = "verify sg-rules --all-groups --region us-east-1";
 const ALLOW_LIST: &str = "denied:\n- {from: internet, to: '*', reason: only the web is public, \
     except: [{protocol: tcp, ports: 443}, {from: 8.8.8.0/24, protocol: tcp, ports: 22}]}\n";
 
-fn admit(bed: &AwsTestBed, group: &str, port: &str, block: &str) {
+pub(super) fn admit(bed: &AwsTestBed, group: &str, port: &str, block: &str) {
     let source = if block.contains(':') { "Ipv6Ranges.1.CidrIpv6" } else { "IpRanges.1.CidrIp" };
     let rule = [
         ("GroupId", group),
@@ -36,7 +36,9 @@ fn create_public_ssh_group(bed: &AwsTestBed) -> (String, String) {
     for half in ["0.0.0.0/1", "128.0.0.0/1"] {
         admit(bed, &group, "22", half);
     }
-    let interface = client.ec2("CreateNetworkInterface", &[("SubnetId", &subnet), ("SecurityGroupId.1", &group)]);
+    // EC2 lists the interface of a managed service only on request.
+    let managed = [("SubnetId", subnet.as_str()), ("SecurityGroupId.1", &group), ("Description", "managed")];
+    let interface = client.ec2("CreateNetworkInterface", &managed);
     let address = client.ec2("AllocateAddress", &[("Domain", "vpc")]).value("allocationId");
     let interface = interface.value("networkInterfaceId");
     client.ec2("AssociateAddress", &[("AllocationId", &address), ("NetworkInterfaceId", &interface)]).xml();

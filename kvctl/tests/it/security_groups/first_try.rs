@@ -85,6 +85,7 @@ fn refused_file_is_told_its_cause_in_every_form() {
 
     for (text, cause, advice) in [
         (old_state.to_string(), "before Terraform 0.12", "terraform refresh"),
+        (json!({"encrypted_data": "AA==", "encryption_version": "v0"}).to_string(), "encrypted", "tofu show -json"),
         (backend.to_string(), "settings of a backend", "terraform state pull"),
         (format!("{command}{CLUSTER_PLAN}{debug}"), "setup-terraform", "terraform_wrapper: false"),
         (format!("{command}{CLUSTER_PLAN}"), "setup-terraform", "terraform_wrapper: false"),

@@ -9,7 +9,7 @@ use aws_sdk_ec2::types::{NetworkInterface, ResourceType, TagSpecification};
 use backon::{ConstantBuilder, Retryable as _};
 
 use super::tags::{ec2_tags, filter, incomplete_response};
-use super::{existing_vpc, security_group};
+use super::{network_interface, security_group};
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::client::failure::CallEffect;
 use crate::provider::aws::client::rate_limit::pause;
@@ -37,7 +37,7 @@ pub async fn probe_addresses(
     let group = ensure_group(clients, cluster, vpc, name, &tags).await?;
 
     // Interfaces that an interrupted probe left in the group are deleted with the new ones.
-    let mut interfaces = existing_vpc::list_interfaces(clients, "group-id", &group).await?;
+    let mut interfaces = network_interface::list(clients, filter("group-id", &group)).await?;
     let reservation = reserve_addresses(clients, subnets, &group, &tags, &mut interfaces).await;
     // A failed reservation is reported only after this cleanup.
     delete_interfaces_and_group(clients, &interfaces, &group).await?;

@@ -11,8 +11,8 @@ use ipnet::Ipv4Net;
 use super::tagged::observed_without_tags;
 use super::tags::{filter, from_ec2_tags};
 use super::{
-    gateway_endpoint, interface_endpoint, nat_gateway, network_acl, network_acl_entry, route, route_table,
-    security_group_rule, subnet, vpc,
+    gateway_endpoint, interface_endpoint, nat_gateway, network_acl, network_acl_entry, network_interface, route,
+    route_table, security_group_rule, subnet, vpc,
 };
 use crate::network::{SubnetLayout, VpcLayout};
 use crate::observed::{ObservedCluster, ObservedResource, ResourceStatus};
@@ -69,7 +69,7 @@ pub async fn vpc_layout(
 
     let observed = aws.observe_only(&[Kind::Instance, Kind::Parameter, Kind::LoadBalancer], cluster, desired).await?;
     let is_shared = is_shared(clients, vpc.owner_id()).await?;
-    let interfaces = list_interfaces(clients, "vpc-id", id).await?;
+    let interfaces = network_interface::list(clients, filter("vpc-id", id)).await?;
 
     Ok(Some(VpcLayout {
         id: id.to_owned(),
@@ -163,19 +163,6 @@ fn interface_addresses(interface: &NetworkInterface) -> Vec<Ipv4Addr> {
         addresses.extend(ipnet::Ipv4AddrRange::new(prefix.network(), prefix.broadcast()));
     }
     addresses
-}
-
-pub(crate) async fn list_interfaces(
-    clients: &AwsClients,
-    filter_name: &str,
-    value: &str,
-) -> Result<Vec<NetworkInterface>, CloudFailure> {
-    let page = |token| {
-        clients.ec2.describe_network_interfaces().filters(filter(filter_name, value)).set_next_token(token).send()
-    };
-    clients
-        .pages("ec2:DescribeNetworkInterfaces", page, |response| (response.network_interfaces, response.next_token))
-        .await
 }
 
 async fn is_shared(clients: &AwsClients, owner: Option<&str>) -> Result<bool, CloudFailure> {
@@ -273,9 +260,8 @@ async fn observe_routes(
     let mut all = Vec::new();
     for table in tables {
         let Some(table_id) = table.route_table_id() else { continue };
-        for route in table.routes() {
-            let Some(destination) = route::route_destination(route) else { continue };
-            let target = route::route_target(route);
+        for (destination, target) in route::by_destination(table) {
+            let destination = destination.as_str();
             if let Some(s3_prefix_list) = &s3_prefix_list
                 && s3_prefix_list.prefix_list_id() == Some(destination)
                 && let RouteTarget::Other(target_id) = &target

@@ -30,8 +30,9 @@ const DESCRIBE: &str = "ec2:DescribeInstances";
 
 /// Returns the instances that match `filters`.
 pub(crate) async fn list(clients: &AwsClients, filters: &[Filter]) -> Result<Vec<types::Instance>, CloudFailure> {
-    let page =
-        |token| clients.ec2.describe_instances().set_filters(Some(filters.to_vec())).set_next_token(token).send();
+    // EC2 hides the instances of managed services by default, although they use addresses and quotas.
+    let request = clients.ec2.describe_instances().include_managed_resources(true).set_filters(Some(filters.to_vec()));
+    let page = |token| request.clone().set_next_token(token).send();
     let all = clients.pages(DESCRIBE, page, |response| (response.reservations, response.next_token)).await?;
     Ok(all.into_iter().filter_map(|reservation| reservation.instances).flatten().collect())
 }

@@ -24,6 +24,7 @@ pub(super) mod nat_gateway;
 pub(super) mod network_acl;
 pub(super) mod network_acl_association;
 pub(super) mod network_acl_entry;
+pub(super) mod network_interface;
 pub(super) mod route;
 pub(super) mod route_table;
 pub(super) mod route_table_association;

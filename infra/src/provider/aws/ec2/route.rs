@@ -1,11 +1,12 @@
 //! Routes, identified by table and destination: `rtb-1/0.0.0.0/0`.
 //!
-//! Only routes that can be deleted are reported, which excludes `local`, gateway endpoint and VPN-propagated routes. A
-//! route whose target was deleted is reported as a black hole.
+//! The planner sees only routes that can be deleted, which excludes `local`, gateway endpoint and VPN-propagated routes.
+//! A route whose target was deleted is reported as a black hole.
 
 use aws_sdk_ec2::operation::create_route::builders::CreateRouteFluentBuilder;
 use aws_sdk_ec2::operation::delete_route::builders::DeleteRouteFluentBuilder;
 use aws_sdk_ec2::types::{self, RouteOrigin, RouteState};
+use std::collections::BTreeMap;
 
 use super::dry_run::{DryRun, probe};
 use super::route_table::{self, DESCRIBE};
@@ -39,6 +40,23 @@ pub(crate) fn to_observed(table: &types::RouteTable) -> Option<Vec<ObservedResou
     Some(table.routes().iter().filter_map(convert).collect())
 }
 
+/// Returns all routes of a table, including those that AWS manages. A propagated route yields to any other route with
+/// the same destination.
+pub(crate) fn by_destination(table: &types::RouteTable) -> BTreeMap<String, RouteTarget> {
+    let mut routes = BTreeMap::new();
+    for route in table.routes() {
+        let Some(destination) = route_destination(route) else { continue };
+        if !is_propagated(route) || !routes.contains_key(destination) {
+            routes.insert(destination.to_owned(), route_target(route));
+        }
+    }
+    routes
+}
+
+fn is_propagated(route: &types::Route) -> bool {
+    route.origin() == Some(&RouteOrigin::EnableVgwRoutePropagation)
+}
+
 /// The block or the prefix list that a route is for.
 pub(crate) fn route_destination(route: &types::Route) -> Option<&str> {
     route.destination_cidr_block().or(route.destination_ipv6_cidr_block()).or(route.destination_prefix_list_id())
@@ -47,10 +65,9 @@ pub(crate) fn route_destination(route: &types::Route) -> Option<&str> {
 /// Returns a route's target, or `None` for routes that AWS manages.
 fn deletable_target(route: &types::Route) -> Option<RouteTarget> {
     let is_local = route.gateway_id() == Some("local") || route.origin() == Some(&RouteOrigin::CreateRouteTable);
-    let is_propagated_from_vpn = route.origin() == Some(&RouteOrigin::EnableVgwRoutePropagation);
     let belongs_to_gateway_endpoint = route.gateway_id().is_some_and(|gateway| gateway.starts_with("vpce-"))
         && route.destination_prefix_list_id().is_some();
-    if is_local || is_propagated_from_vpn || belongs_to_gateway_endpoint {
+    if is_local || is_propagated(route) || belongs_to_gateway_endpoint {
         return None;
     }
     Some(route_target(route))
@@ -58,6 +75,9 @@ fn deletable_target(route: &types::Route) -> Option<RouteTarget> {
 
 /// Returns the target of any route, including those that AWS manages.
 pub(crate) fn route_target(route: &types::Route) -> RouteTarget {
+    if is_propagated(route) {
+        return RouteTarget::propagated(route.gateway_id().unwrap_or(BLACKHOLE));
+    }
     if route.state() == Some(&RouteState::Blackhole) {
         return RouteTarget::Other(BLACKHOLE.to_owned());
     }

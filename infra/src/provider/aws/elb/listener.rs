@@ -45,6 +45,7 @@ fn to_observed(listener: &types::Listener) -> Option<ObservedResource> {
         tls_policy: listener.ssl_policy().unwrap_or("none").to_owned(),
         certificate: Reference::Id(certificate.unwrap_or("none").to_owned()),
         default_status: default_status(listener.default_actions()),
+        forwards_by_default: has_forward(listener.default_actions()),
     };
     Some(ObservedResource {
         id: listener.listener_arn()?.to_owned(),
@@ -53,6 +54,10 @@ fn to_observed(listener: &types::Listener) -> Option<ObservedResource> {
         spec: Spec::Listener(spec),
         condition: ResourceStatus::Ready,
     })
+}
+
+pub(super) fn has_forward(actions: &[Action]) -> bool {
+    actions.iter().any(|action| action.r#type() == Some(&ActionTypeEnum::Forward))
 }
 
 /// Returns the status of the default action, if that is a single fixed response.

@@ -41,11 +41,13 @@ pub(crate) async fn list(clients: &AwsClients, listener: &str) -> Result<Vec<Obs
 
 /// Converts a rule, leaving its tags and name empty: `balancer::observe` reads those with a separate call.
 fn to_observed(rule: &types::Rule, listener: &str) -> Option<ObservedResource> {
+    let target_group = forward_target(rule.actions()).map(|arn| Reference::Id(arn.to_owned()));
     let spec = ListenerRule {
         listener: Reference::Id(listener.to_owned()),
         priority: rule.priority()?.parse().ok()?,
         paths: rule.conditions().iter().flat_map(path_patterns).collect(),
-        target_group: forward_target(rule.actions()).map(|arn| Reference::Id(arn.to_owned())),
+        forwards_otherwise: target_group.is_none() && super::listener::has_forward(rule.actions()),
+        target_group,
     };
     Some(ObservedResource {
         id: rule.rule_arn()?.to_owned(),
@@ -195,6 +197,7 @@ mod tests {
             priority: 1,
             paths: ["/v1/kv/*".to_owned(), "/v1/kv".to_owned()].into(),
             target_group: None,
+            forwards_otherwise: false,
         };
         for (condition, expected) in [
             (path_condition(&spec), vec!["/v1/kv", "/v1/kv/*"]),

@@ -60,6 +60,12 @@ pub(crate) async fn observe(
     Ok(all)
 }
 
+/// Returns all target groups of the region.
+pub(crate) async fn list(clients: &AwsClients) -> Result<Vec<types::TargetGroup>, CloudFailure> {
+    let page = |token| clients.elb.describe_target_groups().set_marker(token).send();
+    clients.pages(DESCRIBE, page, |response| (response.target_groups, response.next_marker)).await
+}
+
 /// Returns the groups that have one of `names` or are in one of the cluster's VPCs.
 async fn list_by_name_or_vpc(
     clients: &AwsClients,
@@ -67,8 +73,7 @@ async fn list_by_name_or_vpc(
     names: &BTreeSet<&str>,
 ) -> Result<Vec<types::TargetGroup>, CloudFailure> {
     let vpcs = scope.vpc_ids(clients).await?;
-    let page = |token| clients.elb.describe_target_groups().set_marker(token).send();
-    let groups = clients.pages(DESCRIBE, page, |response| (response.target_groups, response.next_marker)).await?;
+    let groups = list(clients).await?;
 
     let is_in_cluster_vpc = |group: &types::TargetGroup| vpcs.iter().any(|vpc| group.vpc_id() == Some(vpc));
     Ok(groups.into_iter().filter(|group| is_named_in(group, names) || is_in_cluster_vpc(group)).collect())

@@ -6,26 +6,10 @@
 use aws_sdk_ec2::types::{NetworkInterface, NetworkInterfaceStatus, NetworkInterfaceType};
 
 use super::RawHolder;
-use crate::provider::CloudFailure;
-use crate::provider::aws::client::clients::AwsClients;
-use crate::provider::aws::ec2::tags::filter;
 
 /// Description prefixes that precede the owner's id or name, each with the kind of owner.
 const DESCRIPTION_PREFIXES: [(&str, &str); 3] =
     [("ELB ", "load balancer"), ("Interface for NAT Gateway ", "nat gateway"), ("VPC Endpoint Interface ", "endpoint")];
-
-pub(super) async fn list(
-    clients: &AwsClients,
-    filter_name: &str,
-    value: &str,
-) -> Result<Vec<NetworkInterface>, CloudFailure> {
-    let page = |token| {
-        clients.ec2.describe_network_interfaces().filters(filter(filter_name, value)).set_next_token(token).send()
-    };
-    clients
-        .pages("ec2:DescribeNetworkInterfaces", page, |response| (response.network_interfaces, response.next_token))
-        .await
-}
 
 /// Describes an interface that blocks a deletion. Its owner is the instance that it is attached to, or else the
 /// resource that its description names after a known prefix.

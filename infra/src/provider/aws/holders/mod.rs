@@ -13,7 +13,7 @@ use aws_sdk_ec2::types::{self, Filter};
 
 use super::client::clients::AwsClients;
 use super::ec2::tags::filter;
-use super::ec2::{elastic_ip, gateway_endpoint, internet_gateway, route_table, subnet};
+use super::ec2::{elastic_ip, gateway_endpoint, internet_gateway, network_interface, route_table, subnet};
 use super::operation::MAX_FILTER_VALUES;
 use crate::provider::{CloudFailure, FailureClass, ResourceHolder};
 use crate::resource::{CLUSTER_TAG, Kind};
@@ -134,7 +134,7 @@ async fn find_interface_holders(
     filter_name: &str,
     value: &str,
 ) -> Result<Vec<RawHolder>, CloudFailure> {
-    Ok(interface::list(clients, filter_name, value).await?.iter().map(interface::to_holder).collect())
+    Ok(network_interface::list(clients, filter(filter_name, value)).await?.iter().map(interface::to_holder).collect())
 }
 
 async fn list_security_groups(
@@ -219,7 +219,7 @@ async fn internet_gateway_holders(clients: &AwsClients, id: &str) -> Result<Vec<
         gateways.iter().flat_map(types::InternetGateway::attachments).filter_map(|attachment| attachment.vpc_id());
     let mut holders = Vec::new();
     for vpc in vpcs {
-        let interfaces = interface::list(clients, "vpc-id", vpc).await?;
+        let interfaces = network_interface::list(clients, filter("vpc-id", vpc)).await?;
         let public_interfaces = interfaces
             .iter()
             .filter(|interface| interface.association().and_then(|association| association.public_ip()).is_some());

@@ -191,6 +191,7 @@ pub(super) mod tests {
             tls_policy: String::new(),
             certificate: Reference::Id("arn:aws:acm:us-east-1:1:certificate/x".to_owned()),
             default_status: None,
+            forwards_by_default: false,
         };
         let cidr = "10.0.0.0/16".parse().unwrap();
         let needs = PlanRequirements::of(&plan(&[

@@ -130,18 +130,32 @@ pub(crate) async fn read_settings(clients: &AwsClients, name: &str) -> Result<Bu
     let call = || clients.s3.get_bucket_versioning().bucket(name).send();
     let versioned = clients.read("s3:GetBucketVersioning", call).await?.status == Some(BucketVersioningStatus::Enabled);
 
-    // S3 answers "not found" for the next two settings if they are not configured, which counts as off.
+    // S3 answers "not found" for the next setting if it is not configured, which counts as off.
     let call = || clients.s3.get_bucket_encryption().bucket(name).send();
     let encryption = none_if_gone(clients.read("s3:GetEncryptionConfiguration", call).await)?;
     let encrypted = encryption
         .and_then(|response| response.server_side_encryption_configuration)
         .is_some_and(has_default_encryption);
 
-    let call = || clients.s3.get_public_access_block().bucket(name).send();
-    let block = none_if_gone(clients.read("s3:GetBucketPublicAccessBlock", call).await)?;
-    let private =
-        block.and_then(|response| response.public_access_block_configuration).is_some_and(blocks_all_public_access);
+    let private = read_public_access_block(clients, name).await? == Some(true);
     Ok(Bucket { versioned, encrypted, private, backup_days: None })
+}
+
+/// Returns whether a bucket blocks all public access, or `None` if there is no such bucket.
+pub(crate) async fn read_public_access_block(clients: &AwsClients, name: &str) -> Result<Option<bool>, CloudFailure> {
+    let call = || clients.s3.get_public_access_block().bucket(name).send();
+    match clients.read("s3:GetBucketPublicAccessBlock", call).await {
+        Ok(response) => Ok(Some(response.public_access_block_configuration.is_some_and(blocks_all_public_access))),
+        Err(failure) if failure.code == "NoSuchBucket" => Ok(None),
+        Err(failure) if failure.class == FailureClass::Gone => Ok(Some(false)),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns a bucket's policy, or `None` if it has none.
+pub(crate) async fn read_policy(clients: &AwsClients, name: &str) -> Result<Option<String>, CloudFailure> {
+    let call = || clients.s3.get_bucket_policy().bucket(name).send();
+    Ok(none_if_gone(clients.read("s3:GetBucketPolicy", call).await)?.and_then(|response| response.policy))
 }
 
 /// Maps "not found" to `None`. S3 returns 404 for each setting that is not configured.

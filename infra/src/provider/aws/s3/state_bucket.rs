@@ -116,18 +116,13 @@ impl StateBucket {
                 missing_settings.push(setting);
             }
         }
-        if self.policy.is_some() && !self.has_policy(clients).await? {
+        if self.policy.is_some() && bucket::read_policy(clients, &self.name).await?.is_none() {
             missing_settings.push(POLICY);
         }
         if !self.has_lifecycle(clients).await? {
             missing_settings.push(LIFECYCLE);
         }
         Ok(missing_settings)
-    }
-
-    async fn has_policy(&self, clients: &AwsClients) -> Result<bool, CloudFailure> {
-        let call = || clients.s3.get_bucket_policy().bucket(&self.name).send();
-        Ok(none_if_gone(clients.read("s3:GetBucketPolicy", call).await)?.is_some())
     }
 
     async fn has_lifecycle(&self, clients: &AwsClients) -> Result<bool, CloudFailure> {

@@ -12,7 +12,9 @@ use super::super::operation::MAX_FILTER_VALUES;
 use super::{interfaces, neighbours, prefix_lists, record_if_denied};
 use crate::provider::CloudFailure;
 use crate::provider::aws::client::clients::AwsClients;
-use crate::provider::aws::ec2::{network_acl, network_acl_entry, route_table, security_group, security_group_rule};
+use crate::provider::aws::ec2::{
+    network_acl, network_acl_entry, route, route_table, security_group, security_group_rule,
+};
 use crate::resource::{Direction, Peer, RouteTarget, Spec};
 use crate::verify::exposure::inventory::{GroupMember, Inventory, InventoryGroup, InventorySubnet};
 use crate::verify::snapshot::{Interface, SnapshotAclEntry, SnapshotQuery, UnseenQuery};
@@ -133,7 +135,7 @@ fn to_inventory_subnet(id: &str, tables: &[RouteTable], acls: &[NetworkAcl]) -> 
 }
 
 fn id_and_routes(table: &RouteTable) -> Option<(String, BTreeMap<String, RouteTarget>)> {
-    Some((table.route_table_id()?.to_owned(), neighbours::routes_by_destination(table)))
+    Some((table.route_table_id()?.to_owned(), route::by_destination(table)))
 }
 
 /// Returns `None` if the ACL has no id or an unreadable entry.

@@ -9,20 +9,17 @@ use aws_sdk_ec2::types::NetworkInterface;
 
 use super::vpc_filter;
 use crate::provider::aws::client::clients::AwsClients;
+use crate::provider::aws::ec2::network_interface::{self, DESCRIBE};
 use crate::provider::aws::ec2::tags::incomplete_response;
 use crate::provider::{CloudFailure, FailureClass};
 use crate::verify::snapshot::Interface;
-
-const DESCRIBE: &str = "ec2:DescribeNetworkInterfaces";
 
 /// Returns every interface in the given VPCs.
 pub(super) async fn list_in_vpcs(clients: &AwsClients, vpcs: &[String]) -> Result<Vec<Interface>, CloudFailure> {
     if vpcs.is_empty() {
         return Ok(Vec::new());
     }
-    let filter = vpc_filter(vpcs);
-    let page = |token| clients.ec2.describe_network_interfaces().filters(filter.clone()).set_next_token(token).send();
-    let all = clients.pages(DESCRIBE, page, |response| (response.network_interfaces, response.next_token)).await?;
+    let all = network_interface::list(clients, vpc_filter(vpcs)).await?;
     let convert = |interface| {
         to_interface(interface)
             .ok_or_else(|| incomplete_response(DESCRIBE, "readable interface", FailureClass::Transient))

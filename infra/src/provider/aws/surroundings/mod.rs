@@ -5,17 +5,20 @@
 //! A security group of another account cannot be queried and looks deleted.
 
 mod all_groups;
+mod buckets;
 mod groups;
 mod interfaces;
 mod neighbours;
 mod prefix_lists;
+mod target_groups;
 
 use std::collections::BTreeMap;
 
 use aws_sdk_ec2::types::Filter;
-use futures_util::future::{join4, try_join_all};
+use futures_util::future::{join, join5, try_join_all};
 
 pub use all_groups::read_group_inventory;
+pub use buckets::StateBucketNames;
 
 use super::client::clients::AwsClients;
 use super::cloud::Aws;
@@ -33,6 +36,7 @@ pub async fn take_snapshot(
     aws: &Aws,
     cluster: &str,
     desired: &[DesiredResource],
+    state_buckets: &StateBucketNames,
     taken: String,
 ) -> Result<Snapshot, CloudFailure> {
     let clients = aws.clients();
@@ -51,7 +55,10 @@ pub async fn take_snapshot(
         observed.found.extend(owner_resources.into_iter().flatten());
     }
 
-    let mut surroundings = read_surroundings(clients, &observed).await?;
+    let (surroundings, buckets) =
+        join(read_surroundings(clients, &observed), buckets::read_access(clients, &observed, state_buckets)).await;
+    let mut surroundings = surroundings?;
+    surroundings.buckets = record_if_denied(SnapshotQuery::Buckets, buckets, &mut denied_queries)?;
     surroundings.unseen.extend(denied_queries);
 
     let source = SnapshotSource::Live { account, region: clients.region().to_owned() };
@@ -63,21 +70,19 @@ pub async fn take_snapshot(
 ///
 /// # Errors
 /// See [`take_snapshot`].
-pub(crate) async fn read_surroundings(
-    clients: &AwsClients,
-    observed: &ObservedCluster,
-) -> Result<Surroundings, CloudFailure> {
+async fn read_surroundings(clients: &AwsClients, observed: &ObservedCluster) -> Result<Surroundings, CloudFailure> {
     // Without the VPCs' ids, the queries would find nothing, and the surroundings would wrongly look empty.
     if let Some(vpc_denial) = observed.unseen.iter().find(|unseen| unseen.kinds.contains(&Kind::Vpc)) {
         return Ok(all_unreadable(&vpc_denial.action, &vpc_denial.reason));
     }
 
     let vpc_ids: Vec<String> = observed.of(Kind::Vpc).map(|vpc| vpc.id.clone()).collect();
-    let (interfaces, (groups, lists), neighbours, health) = join4(
+    let (interfaces, (groups, lists), neighbours, health, target_groups) = join5(
         interfaces::list_in_vpcs(clients, &vpc_ids),
         groups_and_lists(clients, &vpc_ids, observed),
         neighbours::list_in_vpcs(clients, &vpc_ids, observed),
         read_target_health(clients, observed),
+        target_groups::read_foreign(clients, &vpc_ids, observed),
     )
     .await;
 
@@ -92,20 +97,21 @@ pub(crate) async fn read_surroundings(
         surroundings.neighbours = Some(neighbours);
         surroundings.vpc_ipv6 = ipv6_blocks;
     }
+
+    // A role may be limited to the cluster's own target groups. Others forward nothing without a load balancer.
+    let mut denials = Vec::new();
+    surroundings.target_groups = record_if_denied(SnapshotQuery::TargetGroups, target_groups, &mut denials)?;
+    if surroundings.may_have_foreign_balancer(observed) {
+        surroundings.unseen.extend(denials);
+    }
     Ok(surroundings)
 }
 
-/// Marks every query as unreadable, for when the VPCs themselves could not be listed.
+/// Marks every query about the VPCs as unreadable, for when the VPCs themselves could not be listed.
 fn all_unreadable(action: &str, reason: &str) -> Surroundings {
-    let queries = [
-        SnapshotQuery::Interfaces,
-        SnapshotQuery::PrefixLists,
-        SnapshotQuery::Groups,
-        SnapshotQuery::Neighbours,
-        SnapshotQuery::TargetHealth,
-    ];
+    let queries = SnapshotQuery::ALL.into_iter().filter(|query| *query != SnapshotQuery::Buckets);
     let unseen = queries.map(|query| UnseenQuery { query, action: action.to_owned(), reason: reason.to_owned() });
-    Surroundings { unseen: unseen.into(), ..Surroundings::default() }
+    Surroundings { unseen: unseen.collect(), ..Surroundings::default() }
 }
 
 /// Returns a query's result. A denied query is recorded in `unseen` and returns `None`.
@@ -198,6 +204,7 @@ mod tests {
             SnapshotQuery::Groups,
             SnapshotQuery::Neighbours,
             SnapshotQuery::TargetHealth,
+            SnapshotQuery::TargetGroups,
         ] {
             assert!(!seen.was_taken(query));
             assert_eq!(seen.refused(query).map(|one| one.action.as_str()), Some("ec2:DescribeVpcs"), "{query:?}");

@@ -43,9 +43,10 @@ pub(super) async fn list_in_vpcs(
     let main = tables.iter().find(|table| is_main(table));
     let neighbours = ForeignNetworkResources {
         subnets: foreign_subnets(&subnets, &own_ids(Kind::Subnet))?,
-        main_routes: main.map(routes_by_destination).unwrap_or_default(),
+        main_routes: main.map(route::by_destination).unwrap_or_default(),
         main_table: main.and_then(|table| table.route_table_id().map(str::to_owned)),
         tables: foreign_routes_by_subnet(&tables, &own_ids(Kind::RouteTable)),
+        propagated: propagated_routes(&tables, &own_ids(Kind::RouteTable)),
         lists: foreign_acls(&acls, &own_ids(Kind::NetworkAcl))?,
     };
     Ok((neighbours, vpcs.iter().flat_map(vpc_ipv6_blocks).collect()))
@@ -72,13 +73,18 @@ pub(super) fn is_main(table: &RouteTable) -> bool {
     table.associations().iter().any(|association| association.main() == Some(true))
 }
 
-/// All routes of a table by destination.
-pub(super) fn routes_by_destination(table: &RouteTable) -> Routes {
-    let reported = table
-        .routes()
-        .iter()
-        .filter_map(|route| Some((route::route_destination(route)?.to_owned(), route::route_target(route))));
-    reported.collect()
+/// Returns the propagated routes of each of the cluster's tables that has any.
+fn propagated_routes(tables: &[RouteTable], own_ids: &BTreeSet<&str>) -> BTreeMap<String, Routes> {
+    let mut by_table = BTreeMap::new();
+    for table in tables {
+        let Some(id) = table.route_table_id().filter(|id| own_ids.contains(id)) else { continue };
+        let mut routes = route::by_destination(table);
+        routes.retain(|_, target| target.is_propagated());
+        if !routes.is_empty() {
+            by_table.insert(id.to_owned(), routes);
+        }
+    }
+    by_table
 }
 
 /// Returns the routes of each subnet that is explicitly associated with a foreign table.
@@ -90,7 +96,7 @@ fn foreign_routes_by_subnet(tables: &[RouteTable], own_ids: &BTreeSet<&str>) -> 
         }
         let subnet_ids = table.associations().iter().filter_map(|association| association.subnet_id());
         for id in subnet_ids.filter(|id| !id.is_empty()) {
-            routes_by_subnet.insert(id.to_owned(), routes_by_destination(table));
+            routes_by_subnet.insert(id.to_owned(), route::by_destination(table));
         }
     }
     routes_by_subnet
@@ -124,8 +130,8 @@ fn vpc_ipv6_blocks(vpc: &Vpc) -> Vec<IpNet> {
 #[cfg(test)]
 mod tests {
     use aws_sdk_ec2::types::{
-        NetworkAclEntry, Route, RouteTableAssociation, RuleAction, VpcCidrBlockState, VpcCidrBlockStateCode,
-        VpcIpv6CidrBlockAssociation,
+        NetworkAclEntry, Route, RouteOrigin, RouteTableAssociation, RuleAction, VpcCidrBlockState,
+        VpcCidrBlockStateCode, VpcIpv6CidrBlockAssociation,
     };
 
     use super::*;
@@ -153,13 +159,31 @@ mod tests {
             ("10.0.0.0/16".to_owned(), other("local")),
             ("pl-1".to_owned(), other("vpce-1")),
         ]);
-        assert_eq!(routes_by_destination(&table("rtb-1", None)), expected);
+        assert_eq!(route::by_destination(&table("rtb-1", None)), expected);
         let tables = [table("rtb-1", None), table("rtb-2", Some("subnet-2")), table("rtb-3", Some("subnet-3"))];
         assert_eq!(
             foreign_routes_by_subnet(&tables, &["rtb-3"].into()),
             BTreeMap::from([("subnet-2".to_owned(), expected)])
         );
         assert_eq!(tables.iter().filter(|table| is_main(table)).count(), 1);
+    }
+
+    #[test]
+    fn propagated_route_yields_to_a_static_one_in_either_order() {
+        let propagated = |to: &str| {
+            let origin = RouteOrigin::EnableVgwRoutePropagation;
+            Route::builder().destination_cidr_block(to).gateway_id("vgw-1").origin(origin).build()
+        };
+        let mut table = table("rtb-1", None);
+        table.routes.get_or_insert_default().extend(["0.0.0.0/0", "192.168.0.0/16"].map(propagated));
+
+        for _order in 0..2 {
+            let expected = Routes::from([("192.168.0.0/16".to_owned(), RouteTarget::propagated("vgw-1"))]);
+            let tables = std::slice::from_ref(&table);
+            assert_eq!(propagated_routes(tables, &["rtb-1"].into()), [("rtb-1".to_owned(), expected)].into());
+            assert!(matches!(route::by_destination(&table)["0.0.0.0/0"], RouteTarget::InternetGateway(_)));
+            table.routes.get_or_insert_default().reverse();
+        }
     }
 
     #[test]

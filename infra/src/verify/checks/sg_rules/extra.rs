@@ -10,9 +10,9 @@ use super::analysis::{DIRECTIONS, GroupAnalysis, peer_label};
 use super::world;
 use crate::network::ClusterGroup;
 use crate::resource::{Direction, Peer, ResourceKey};
-use crate::verify::admission::Admission;
 use crate::verify::check::{Check, CheckContext, FindingCache};
 use crate::verify::defects::{GroupDefect, IntendedTraffic, RulesToRevoke};
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, Severity, Witness};
 use crate::verify::layers::groups::{AttachedGroups, GroupRule, RulePeerKind, RuleTraffic};
 use packets::{ICMP, ICMP_V6, PacketBlock, PacketSet, TCP, UDP, all_addresses};
@@ -231,17 +231,28 @@ fn finding(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, e
     let defect = defect(analysis, extra, denied, rules);
     let finding = check.finding(analysis.subject(group), &[fingerprint_item(extra)], &defect);
     let witness = analysis.sample_packet(attached, direction, &reported_packets).map(Witness::passing);
-    let admission = admission(class, extra).map(Box::new);
-    Finding { severity, witness, because: rule_ids, desired: replacements, admission, ..finding }
+    let extent = extent(analysis, class, extra);
+    Finding { severity, witness, because: rule_ids, desired: replacements, extent, ..finding }
 }
 
-/// Returns what prefix lists admit, because the fingerprint names neither the lists nor their entries.
-fn admission(class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Option<Admission> {
-    if class != ExtraRuleClass::List || extra.direction == Direction::Out {
-        return None;
+/// Returns what the fingerprint does not say: the entries of prefix lists, the parts of the internet, and whether an
+/// IPv6 rule has an effect.
+fn extent(analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Extent {
+    let rules = || Extent::of_rules(extra.rules.iter().map(|(rule, _)| *rule));
+    match class {
+        ExtraRuleClass::List if extra.direction == Direction::In => {
+            rules().with_scope(format!("any prefix list for {} of {}", extra.traffic.ports_label(), extra.group))
+        }
+        ExtraRuleClass::List => rules(),
+        ExtraRuleClass::Ipv6 => Extent::of_values(has_ipv6(analysis, extra).then_some("IPv6 addresses in the VPC")),
+        _ if extra.admits_internet => rules(),
+        _ => Extent::default(),
     }
-    let rules: Vec<&GroupRule<'_>> = extra.rules.iter().map(|(rule, _)| *rule).collect();
-    Some(Admission::of_prefix_lists(extra.group, &extra.traffic, &rules))
+}
+
+fn has_ipv6(analysis: &GroupAnalysis<'_>, extra: &ExtraRules<'_>) -> bool {
+    !analysis.context.snapshot.surroundings.vpc_ipv6.is_empty()
+        || extra.attached.samples.iter().any(std::net::IpAddr::is_ipv6)
 }
 
 /// Omits the peer of rules that open a port to the internet, so that it does not matter how their sources are split.
@@ -275,12 +286,9 @@ fn defect<'a>(
 }
 
 fn severity(check: &Check, analysis: &GroupAnalysis<'_>, class: ExtraRuleClass, extra: &ExtraRules<'_>) -> Severity {
-    let member_addresses = &extra.attached.samples;
-    let has_ipv6 = !analysis.context.snapshot.surroundings.vpc_ipv6.is_empty()
-        || member_addresses.iter().any(std::net::IpAddr::is_ipv6);
     match class {
         // An IPv6 rule exposes nothing until the VPC or a member gets an IPv6 address.
-        ExtraRuleClass::Ipv6 if !has_ipv6 => Severity::Medium,
+        ExtraRuleClass::Ipv6 if !has_ipv6(analysis, extra) => Severity::Medium,
         ExtraRuleClass::Everything | ExtraRuleClass::Administration if extra.admits_internet => Severity::Critical,
         _ => check.severity,
     }

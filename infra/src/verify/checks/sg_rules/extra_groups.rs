@@ -6,17 +6,19 @@
 use std::collections::BTreeMap;
 
 use ipnet::IpNet;
-use packets::{PacketSet, TCP, UDP};
+use packets::{PacketSet, TCP, UDP, all_addresses};
 
 use super::analysis::GroupAnalysis;
 use super::members::group_name_or_id;
 use super::world::{ProtocolPort, covers};
 use crate::network::{NODE_EXPORTER_PORT, Network, PROMETHEUS_PORT, non_public_cidrs};
+use crate::plan::MatchedResource;
 use crate::resource::{Direction, Kind};
 use crate::verify::check::{Check, CheckContext};
-use crate::verify::defects::GroupDefect;
+use crate::verify::defects::{GroupDefect, UndeterminedReason};
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, FindingSubject, Witness};
-use crate::verify::layers::groups::RuleTraffic;
+use crate::verify::layers::groups::{GroupRule, ResolvedGroups, RuleTraffic};
 use crate::verify::layers::hosts::{Host, HostRole};
 use crate::verify::layers::internet::is_internet;
 use crate::verify::layers::routes::packets_from;
@@ -45,13 +47,48 @@ pub(super) fn check_internet_access(check: &Check, context: &CheckContext<'_>) -
     // The interfaces of one instance share a finding if they have the same opening.
     let mut findings = BTreeMap::new();
     for host in &analysis.groups.hosts {
-        for port in cluster_ports(context.network, host.role) {
+        let ports = cluster_ports(context.network, host.role);
+        let unread = unread_finding(check, &analysis, host, |rule| ports.iter().any(|port| covers(rule, *port)));
+        findings.extend(unread.map(|finding| (finding.fingerprint.clone(), finding)));
+
+        for port in ports {
             let Some(opening) = find_opening(&analysis, host, port) else { continue };
             let finding = opening_finding(check, context, host, opening);
             findings.insert(finding.fingerprint.clone(), finding);
         }
     }
     findings.into_values().collect()
+}
+
+/// Returns the ids of a host's groups that it ought not to have.
+pub(super) fn extra_group_ids<'h>(groups: &ResolvedGroups<'_>, host: &'h Host) -> Vec<&'h str> {
+    let is_extra = |id: &&str| host.role.intended_groups().iter().all(|group| groups.id(*group) != Some(*id));
+    host.groups.iter().map(String::as_str).filter(is_extra).collect()
+}
+
+/// Reports an extra group of the host that was not read, or that has an unread prefix list on ports that `matter`.
+pub(super) fn unread_finding(
+    check: &Check,
+    analysis: &GroupAnalysis<'_>,
+    host: &Host,
+    matter: impl Fn(&RuleTraffic) -> bool,
+) -> Option<Finding> {
+    let GroupAnalysis { context, groups, .. } = analysis;
+    let is_relevant =
+        |rule: &&GroupRule<'_>| RuleTraffic::of(rule.rule, all_addresses()).is_none_or(|all| matter(&all));
+    let unread_part = |id: &str| {
+        if groups.unread_groups(host).iter().any(|unread| unread == id) {
+            return Some("its rules were not read".to_owned());
+        }
+        groups.rules_of(&[id], Direction::In).into_iter().filter(is_relevant).find_map(|rule| rule.form.clone().err())
+    };
+    let (id, why) = extra_group_ids(groups, host).into_iter().find_map(|id| Some((id, unread_part(id)?)))?;
+
+    let group = group_name_or_id(context, id);
+    let subject = host_subject(context, host);
+    let reason = &format!("what {group} admits to {}, because {why}", subject.name);
+    let item = format!("{}/{group}/unreadable", host_label(context, host));
+    Some(check.finding(subject, &[item], &UndeterminedReason::Unread { reason }))
 }
 
 /// Returns the ports that the cluster uses on a host.
@@ -73,8 +110,7 @@ fn cluster_ports(network: &Network, role: HostRole) -> Vec<ProtocolPort> {
 fn find_opening(analysis: &GroupAnalysis<'_>, host: &Host, point: ProtocolPort) -> Option<Opening> {
     let GroupAnalysis { context, groups, .. } = analysis;
     let intended_groups = host.role.intended_groups();
-    let is_extra = |id: &&str| intended_groups.iter().all(|group| groups.id(*group) != Some(*id));
-    let extra_ids: Vec<&str> = host.groups.iter().map(String::as_str).filter(is_extra).collect();
+    let extra_ids = extra_group_ids(groups, host);
 
     let mut excepted = non_public_cidrs();
     for intended in groups.intended_rules(intended_groups, Direction::In) {
@@ -131,23 +167,33 @@ fn sources_of(rules: &[PublicRule<'_>]) -> Vec<IpNet> {
     rules.iter().flat_map(|rule| rule.sources.iter().copied()).collect()
 }
 
-fn opening_finding(check: &Check, context: &CheckContext<'_>, host: &Host, opening: Opening) -> Finding {
-    let Opening { traffic, unintended, rule_ids, group_names } = opening;
-    let kept = context.compared.kept.values().find(|kept| kept.found.id == host.id);
+fn matched_resource<'a>(context: &CheckContext<'a>, host: &Host) -> Option<&'a MatchedResource<'a>> {
+    context.compared.kept.values().find(|kept| kept.found.id == host.id)
+}
+
+pub(super) fn host_subject(context: &CheckContext<'_>, host: &Host) -> FindingSubject {
     let kind = if host.role == HostRole::Balancer { Kind::LoadBalancer } else { Kind::Instance };
     let surplus = || FindingSubject { kind: Some(kind), id: host.id.clone(), name: host.name.clone() };
-    let subject = kept.map_or_else(surplus, FindingSubject::kept);
+    matched_resource(context, host).map_or_else(surplus, FindingSubject::kept)
+}
 
-    let label = match kept {
+/// Names a host in fingerprints.
+pub(super) fn host_label<'a>(context: &CheckContext<'a>, host: &'a Host) -> &'a str {
+    match matched_resource(context, host) {
         _ if host.role == HostRole::Balancer => "lb",
         Some(kept) => &kept.resource.key.role,
         None => &host.name,
-    };
-    let item = format!("{label}/{}/{}", group_names.join(","), traffic.ports_label());
+    }
+}
+
+fn opening_finding(check: &Check, context: &CheckContext<'_>, host: &Host, opening: Opening) -> Finding {
+    let Opening { traffic, unintended, rule_ids, group_names } = opening;
+    let subject = host_subject(context, host);
+    let item = format!("{}/{}/{}", host_label(context, host), group_names.join(","), traffic.ports_label());
     let defect =
         GroupDefect::OpenByExtraGroup { host: &subject.name, ports: &traffic, groups: &group_names, rules: &rule_ids };
     let finding = check.finding(subject.clone(), &[item], &defect);
 
     let witness = familiar_witness(context.network, &unintended).map(Witness::passing);
-    Finding { witness, because: rule_ids, ..finding }
+    Finding { witness, because: rule_ids, extent: Extent::of_rows(Direction::In, &[traffic]), ..finding }
 }

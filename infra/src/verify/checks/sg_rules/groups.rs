@@ -11,9 +11,9 @@ use crate::network::{ClusterGroup, RulePeer};
 use crate::observed::ObservedResource;
 use crate::plan::StepAction;
 use crate::resource::{DesiredResource, Direction, Kind, Reference, ResourceKey, Spec};
-use crate::verify::admission::Admission;
 use crate::verify::check::{Check, CheckContext};
 use crate::verify::defects::{GroupDefect, NetworkDefect};
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, FindingSubject};
 use crate::verify::layers::groups::{AttachedGroups, GroupRule, IntendedRule, RulePeerKind, RuleTraffic};
 use packets::{PacketBlock, PacketSet};
@@ -43,12 +43,12 @@ pub(super) fn check_default_group(check: &Check, context: &CheckContext<'_>) -> 
     }
 
     let names = ["the default group".to_owned()];
-    let admission = Admission::of(&GroupAnalysis::of(context).groups, std::slice::from_ref(&id), &names);
+    let extent = Extent::of_groups(&GroupAnalysis::of(context).groups, std::slice::from_ref(&id), &names);
 
     // The group exists, so `missing` supplies only its kind and name.
     let subject = FindingSubject { id, ..FindingSubject::missing(desired) };
     let finding = check.finding(subject, &["default"], &GroupDefect::DefaultHasRules { rules: &rule_ids });
-    vec![Finding { because: rule_ids, admission: Some(Box::new(admission)), ..finding }]
+    vec![Finding { because: rule_ids, extent, ..finding }]
 }
 
 /// Reports that the default group is not managed. A Terraform file may omit it, but AWS creates it anyway, with rules.
@@ -126,7 +126,8 @@ pub(super) fn check_rule_quota(check: &Check, context: &CheckContext<'_>) -> Vec
             }
             let defect = GroupDefect::NearlyFull { group, direction, count, quota: RULE_QUOTA };
             let finding = check.finding(analysis.subject(group), &[format!("{group}/{direction}")], &defect);
-            findings.push(Finding { because: vec![id.to_owned()], ..finding });
+            let extent = Extent::of_count(NEARLY_FULL_RULES + 1, count, "rules");
+            findings.push(Finding { because: vec![id.to_owned()], extent, ..finding });
         }
     }
     findings

@@ -10,8 +10,11 @@ use crate::network::ClusterGroup;
 use crate::resource::Direction;
 use crate::verify::check::{Check, CheckContext};
 use crate::verify::defects::{GroupDefect, RulesToRevoke};
+use crate::verify::extent::Extent;
 use crate::verify::finding::Finding;
-use crate::verify::layers::groups::{AttachedGroups, GroupRule, MemberScope, ResolvedGroups, RuleTraffic};
+use crate::verify::layers::groups::{
+    AttachedGroups, GroupRule, MemberScope, ResolvedGroups, RulePeerKind, RuleTraffic,
+};
 use packets::PacketSet;
 
 pub(super) fn check_groups_in_isolation(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
@@ -58,9 +61,8 @@ fn find_masked_missing_rules(
 
         let admitted = analysis.groups.admitted(&[*id], direction, &member_addresses);
         for intended in analysis.groups.intended_rules(&[*group], direction) {
-            let is_allowed_by_own_group =
-                intended.form.packets(direction, &member_addresses).difference(&admitted).is_empty();
-            if is_allowed_by_own_group {
+            let refused = intended.form.packets(direction, &member_addresses).difference(&admitted);
+            if refused.is_empty() {
                 continue;
             }
             // The `missing` module reports traffic that no other group allows either.
@@ -72,7 +74,8 @@ fn find_masked_missing_rules(
             let missing = std::slice::from_ref(&key);
             let defect = GroupDefect::ByOtherGroup { network: analysis.context.network, row: intended.rule, missing };
             let finding = check.finding(analysis.subject(*group), &[&key.role], &defect);
-            findings.push(Finding { because: vec![(*id).to_owned()], desired: vec![key], ..finding });
+            let extent = Extent::of_missing(analysis.context.network, intended.rule, direction, &refused);
+            findings.push(Finding { because: vec![(*id).to_owned()], desired: vec![key], extent, ..finding });
         }
     }
 
@@ -136,5 +139,6 @@ fn dormant_rule_finding(
         &[format!("{group}/{direction}/{}/{peer}", traffic.ports_label())],
         &defect,
     );
-    Finding { because: rule_ids, desired: replacements, ..finding }
+    let extent = Extent::of_rules((rule.peer == RulePeerKind::List).then_some(rule));
+    Finding { because: rule_ids, desired: replacements, extent, ..finding }
 }

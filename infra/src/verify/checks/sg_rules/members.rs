@@ -11,9 +11,9 @@ use packets::PacketSet;
 use super::analysis::GroupAnalysis;
 use crate::network::ClusterGroup;
 use crate::resource::{Direction, Kind, Reference, ResourceKey, Spec};
-use crate::verify::admission::Admission;
 use crate::verify::check::{Check, CheckContext};
 use crate::verify::defects::GroupDefect;
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, FindingSubject, Witness};
 use crate::verify::layers::delivery::{Cause, Effect};
 use crate::verify::layers::groups::ResolvedGroups;
@@ -115,8 +115,7 @@ pub(super) fn check_extra_attachments(check: &Check, context: &CheckContext<'_>)
     for diff in attachment_diffs(context).iter().filter(|diff| !diff.unwanted.is_empty()) {
         let groups = &group_names(context, &diff.unwanted);
         let finding = diff.finding(check, groups, &GroupDefect::Carries { instance: &diff.resource.name, groups });
-        let admission = Admission::of(&resolved, &diff.unwanted, groups);
-        findings.push(Finding { admission: Some(Box::new(admission)), ..finding });
+        findings.push(Finding { extent: Extent::of_groups(&resolved, &diff.unwanted, groups), ..finding });
     }
     findings.extend(balancer_carries_group(check, context, &resolved));
     findings
@@ -157,8 +156,7 @@ fn balancer_carries_group(check: &Check, context: &CheckContext<'_>, groups: &Re
 
     let finding =
         balancer_finding(check, context, &ids, Witness::passing(familiar_witness(context.network, &excess)?))?;
-    let admission = Admission::of(groups, &ids, &group_names(context, &ids));
-    Some(Finding { admission: Some(Box::new(admission)), ..finding })
+    Some(Finding { extent: Extent::of_groups(groups, &ids, &group_names(context, &ids)), ..finding })
 }
 
 fn balancer_finding(check: &Check, context: &CheckContext<'_>, ids: &[String], witness: Witness) -> Option<Finding> {

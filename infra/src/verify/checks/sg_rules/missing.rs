@@ -9,6 +9,7 @@ use crate::network::{ClusterGroup, ProtocolPorts};
 use crate::resource::{Direction, PortRange, ResourceKey};
 use crate::verify::check::{Check, CheckContext, FindingCache};
 use crate::verify::defects::GroupDefect;
+use crate::verify::extent::Extent;
 use crate::verify::finding::{Finding, Severity, Witness};
 use crate::verify::layers::groups::{AttachedGroups, IntendedRule};
 use packets::{PacketSet, all_addresses};
@@ -197,6 +198,7 @@ fn finding(check: &Check, analysis: &GroupAnalysis<'_>, missing: &MissingRule<'_
     let defect = GroupDefect::Blocked { network: analysis.context.network, row: rule, missing: &repair_keys };
     let finding = check.finding(analysis.subject(rule.group), &[fingerprint_item], &defect);
     Finding {
+        extent: Extent::of_missing(analysis.context.network, rule, missing.direction, &missing.packets),
         // Clusters from earlier releases lack the path MTU rule and still work.
         severity: if rule.packets == ProtocolPorts::TOO_LARGE { Severity::Low } else { check.severity },
         witness: analysis.sample_packet(missing.attached, missing.direction, &missing.packets).map(Witness::blocked),

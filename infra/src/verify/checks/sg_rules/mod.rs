@@ -2,10 +2,11 @@
 //!
 //! `extra` classifies traffic that is allowed but not intended, and `missing` traffic that is intended but blocked.
 //! Each class maps to one check, so one defect gives one finding. The other checks are functions in `members` (which
-//! interfaces have which group), `extra_groups` (what further groups open), `groups` (how groups and rules are written)
-//! and `isolation` (each group on its own).
+//! interfaces have which group), `extra_groups` (what further groups open), `denied` (what they must not open), `groups`
+//! (how groups and rules are written) and `isolation` (each group on its own).
 
 mod analysis;
+mod denied;
 mod extra;
 mod extra_groups;
 mod groups;
@@ -22,7 +23,7 @@ use crate::verify::snapshot::SnapshotQuery;
 /// The resource kinds that the traffic checks need.
 const RULE_KINDS: &[Kind] = &[Kind::SecurityGroup, Kind::SecurityGroupRule];
 /// The resource kinds that the group attachment checks need.
-const ATTACHMENT_KINDS: &[Kind] = &[Kind::SecurityGroup, Kind::Instance];
+const ATTACHMENT_KINDS: &[Kind] = &[Kind::SecurityGroup, Kind::SecurityGroupRule, Kind::Instance, Kind::LoadBalancer];
 
 const BASE_EXTRA_CHECK: Check = Check::base(Topic::SgRules, RULE_KINDS, extra::findings);
 const BASE_MISSING_CHECK: Check = Check::base(Topic::SgRules, RULE_KINDS, missing::findings);
@@ -304,6 +305,17 @@ pub(super) const CHECKS: &[Check] = &[
         example: "the internet (0.0.0.0/0) may reach tcp/7946 of node-a1 through company-scanner",
         queries: &[SnapshotQuery::Groups],
         run: extra_groups::check_internet_access,
+        ..BASE_ATTACHMENT_CHECK
+    },
+    Check {
+        id: "KV-SG-026",
+        severity: Severity::High,
+        title: "No extra security group or prefix list allows what a row of `denied` forbids",
+        rationale: "Their owners can change them at any time. Accepting the group (KV-SG-013) or the list (KV-SG-017) \
+            therefore does not accept this finding.",
+        fix: "revoke or narrow the listed rules, or detach the group",
+        example: "company-scanner lets traffic reach node-a1 that cluster.yaml denies: no remote shell",
+        run: denied::check_denied_rows,
         ..BASE_ATTACHMENT_CHECK
     },
 ];

@@ -99,7 +99,7 @@ fn baseline_accepts_only_the_same_sensitive_sources_without_storing_them() {
         ("tcp 7 sg-8", "tcp 7 sg-9", false),
         ("tcp 7 sg-8", "tcp 7 10.0.0.0/8", false),
     ] {
-        let text = Baseline::of(&check(before), "today").to_json().expect("JSON");
+        let text = Baseline::of(&check(before), "today", &[]).to_json().expect("JSON");
         assert!(!text.contains("192.0") && !text.contains("sg-8"), "{text}");
         let report = compare(check(after), &Baseline::parse(&text).expect("a baseline")).report;
         assert_eq!(report.findings.iter().all(|one| one.accepted.is_some()), is_accepted, "{before} -> {after}");
@@ -116,7 +116,7 @@ fn baseline_records_ports_and_sources() {
         ("udp 7 10.9.1.0/24", "udp 7 10.9.1.0/25", ""),
         ("udp 7 10.9.1.0/24", "udp 7 10.9.0.0/16", "006/web/udp/7/from/10.9.0.0/16"),
     ] {
-        let text = Baseline::of(&check(before), "today").to_json().expect("JSON");
+        let text = Baseline::of(&check(before), "today", &[]).to_json().expect("JSON");
         assert_eq!(
             counting(compare(check(after), &Baseline::parse(&text).expect("a baseline")).report),
             expected,
@@ -126,18 +126,12 @@ fn baseline_records_ports_and_sources() {
 }
 
 #[test]
-fn baseline_of_release_0_3_0_accepts_whole_ranges() {
-    let text = r#"{"format": 1, "taken": "", "fingerprints": ["KV-OPEN-001/web/tcp/all"]}"#;
-    let baseline = Baseline::parse(text).expect("a baseline");
-    for (rules, expected, stale) in [
-        ("tcp 0-65535 0.0.0.0/0", "", 0),
-        ("tcp 5432 0.0.0.0/0", "", 0),
-        ("tcp 22 192.0.2.0/24", "", 1),
-        ("tcp 22 ::/0, udp 53 0.0.0.0/0", "001/web/tcp/22/ipv6 003/web/udp/53", 1),
-    ] {
-        let compared = compare(check(rules), &baseline);
-        assert_eq!((counting(compared.report).as_str(), compared.stale.len()), (expected, stale), "{rules}");
-    }
+fn baseline_without_packets_opens_and_asks_to_be_written_again() {
+    let text = r#"{"format": 1, "taken": "", "fingerprints": ["KV-OPEN-001/web/tcp/22"]}"#;
+    let compared = compare(check("tcp 22 0.0.0.0/0"), &Baseline::parse(text).expect("a baseline"));
+
+    assert!(compared.report.findings[0].fix.ends_with("use --write-baseline again"));
+    assert_eq!((counting(compared.report).as_str(), compared.stale.len()), ("001/web/tcp/22", 0));
 }
 
 proptest! {
@@ -147,7 +141,7 @@ proptest! {
     fn removing_rules_never_fails_a_baseline(drawn in prop::collection::vec((19..25_u16, 0..4_u16, 0..5_usize), 2..6)) {
         let sources = ["0.0.0.0/0", "8.0.0.0/8", "9.0.0.0/8", "192.0.2.0/24", "::/0"];
         let rules: Vec<String> = drawn.iter().map(|(from, more, at)| format!("tcp {from}-{} {}", from + more, sources[*at])).collect();
-        let baseline = Baseline::of(&check(&rules.join(", ")), "today");
+        let baseline = Baseline::of(&check(&rules.join(", ")), "today", &[]);
         for removed in 0..rules.len() {
             let report = compare(check(&rules[removed..].join(", ")), &baseline).report;
             prop_assert!(report.findings.iter().all(|one| one.accepted.is_some()), "{:?}", report);

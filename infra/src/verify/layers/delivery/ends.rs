@@ -42,7 +42,8 @@ impl Delivery {
             let obstacle = Obstacle::new(Cause::Groups(role), place, own.unwrap_or(host), reason, refused);
             let unread = unread_traffic(snapshot, groups, hosts[0], direction);
             self.obstacles.push(Obstacle { requests: obstacle.requests.difference(&unread), ..obstacle.clone() });
-            self.obstacles.extend(Obstacle { effect: Effect::Hides, ..obstacle }.within(&unread));
+            let reason = format!("a security group of {host}, or a prefix list in its rules, was not read");
+            self.obstacles.extend(Obstacle { effect: Effect::Hides, reason, ..obstacle }.within(&unread));
         }
     }
 
@@ -110,7 +111,10 @@ fn closed_ports(snapshot: &Snapshot, balancer: &Host) -> Obstacle {
     }
 
     let closed = PacketSet::of(&[all]).difference(&PacketSet::of(&open));
-    let effect = if snapshot.is_unread(Kind::Listener) { Effect::Hides } else { Effect::Drops };
-    let reason = "the load balancer has no listener on that port".to_owned();
+    let (effect, reason) = if snapshot.is_unread(Kind::Listener) {
+        (Effect::Hides, "the load balancer's listeners were not read".to_owned())
+    } else {
+        (Effect::Drops, "the load balancer has no listener on that port".to_owned())
+    };
     Obstacle { effect, ..Obstacle::new(Cause::NoListener, Place::Receiver, &balancer.id, reason, closed) }
 }

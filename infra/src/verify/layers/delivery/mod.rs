@@ -43,6 +43,8 @@ pub(crate) enum Cause {
     Down(HostRole, String),
     /// The source does not show this part of the path.
     Unread,
+    /// A route's prefix list was not read.
+    UnreadList,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,7 +83,7 @@ pub(crate) struct Obstacle {
     /// The group, ACL, route table, subnet or host.
     pub(crate) id: String,
     /// A clause such as `route rtb-1/0.0.0.0/0 is a blackhole`.
-    reason: String,
+    pub(crate) reason: String,
     pub(crate) requests: PacketSet,
     /// The same requests as a NAT gateway sends them, if the obstacle is behind one.
     translated: Option<PacketSet>,

@@ -133,7 +133,14 @@ fn owner_routes(snapshot: &Snapshot, subnet: &str) -> ResolvedRouteTable {
         let specific = routes.iter().filter(|route| route.destination.prefix_len() > 0).map(|route| &route.packets);
         let packets = packets_to(PRIVATE_CIDRS.clone()).difference(&PacketSet::union_of(specific));
         routes.iter_mut().for_each(|route| route.packets = route.packets.difference(&packets));
-        routes.push(ResolvedRoute { id, destination: IpNet::default(), list: None, target, packets });
+        routes.push(ResolvedRoute {
+            id,
+            destination: IpNet::default(),
+            list: None,
+            target,
+            is_propagated: false,
+            packets,
+        });
     }
     routing
 }

@@ -171,17 +171,17 @@ impl<'a> Transit<'a> {
         }
 
         // An unread list only adds a doubt, so a packet that another route drops still counts as dropped.
-        let unknown = |reason: String, packets: &PacketSet| {
+        let unknown = |cause: Cause, reason: String, packets: &PacketSet| {
             let requests = crossing.sending(&packets.difference(&to_s3));
-            Obstacle { effect: Effect::Hides, ..crossing.at_table(Cause::Unread, reason, requests) }
+            Obstacle { effect: Effect::Hides, ..crossing.at_table(cause, reason, requests) }
         };
         for unread in &routing.unread {
             let reason = format!("the prefix list of route {} was not read", unread.id);
-            obstacles.push(unknown(reason, &routing.packets_in_doubt(unread)));
+            obstacles.push(unknown(Cause::UnreadList, reason, &routing.packets_in_doubt(unread)));
         }
         if !routing.contested.is_empty() {
             let reason = format!("prefix lists with different targets overlap in {}", routing.table);
-            obstacles.push(unknown(reason, &routing.contested));
+            obstacles.push(unknown(Cause::Unread, reason, &routing.contested));
             unrouted = unrouted.difference(&routing.contested);
         }
 

@@ -9,6 +9,7 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::completion::{RuleCompletion, is_omitted};
+use super::exclusive::ExclusiveLists;
 use super::prefix_lists::{self, PREFIX_LIST, PrefixListEntries};
 use super::{edits, implicit};
 use crate::resource::{Direction, Peer, Reference, SecurityGroupRule};
@@ -133,6 +134,7 @@ pub(super) fn read<'a>(
         }
     }
 
+    drop_unlisted(reader, &mut inline, &mut separate, notes);
     separate.extend(undecided.iter().flat_map(|item| undecided_rules(reader, &mut completion, item)));
     let looked_up = looked_up_groups(document);
     for rules in inline.iter().chain(&separate) {
@@ -172,14 +174,10 @@ fn inline_rules_without_copies<'a>(
     current: &BTreeSet<(String, Peer)>,
     removed: &BTreeSet<(String, Peer)>,
 ) -> Vec<DeclaredRules<'a>> {
-    let document = reader.document();
     let mut inline = Vec::new();
     for (name, direction) in INLINE_BLOCKS {
-        // A removed rule that is still inline is a stale copy, unless the group now declares its own rules. An edit
-        // of the inline rules shows that too, even for dynamic blocks, which the plan does not list.
-        let is_edited = document.previous(item).is_some_and(|old| old.values.get(name) != item.values.get(name));
-        let declares_own_rules = || is_edited || reader.declares_blocks(item, name);
-        let may_have_stale_copies = !removed.is_empty() && !declares_own_rules();
+        // A removed rule that is still inline is a stale copy, unless the group now declares its own rules.
+        let may_have_stale_copies = !removed.is_empty() && !declares_own_rules(reader, item, name);
         for mut block in inline_rules(reader, completion, item, name, direction) {
             let is_copy = |rule| current.contains(&rule) || (may_have_stale_copies && removed.contains(&rule));
             block.peers =
@@ -188,6 +186,13 @@ fn inline_rules_without_copies<'a>(
         }
     }
     inline
+}
+
+/// Whether a group's blocks of this name come from its configuration. An edit of them shows that too, even for dynamic
+/// blocks, which the plan does not list.
+fn declares_own_rules<'a>(reader: &ResourceReader<'a>, group: &'a TerraformResource, name: &str) -> bool {
+    let is_edited = reader.document().previous(group).is_some_and(|old| old.values.get(name) != group.values.get(name));
+    is_edited || reader.declares_blocks(group, name)
 }
 
 /// Returns the data sources of security groups, by group id.
@@ -246,6 +251,35 @@ fn drop_revoked<'a>(
     }
 
     notes
+}
+
+/// Removes the rules that an exclusive list revokes, with a note for each that is a resource of its own.
+fn drop_unlisted<'a>(
+    reader: &ResourceReader<'a>,
+    inline: &mut [DeclaredRules<'a>],
+    separate: &mut [DeclaredRules<'a>],
+    notes: &mut Vec<String>,
+) {
+    let document = reader.document();
+    for (group, direction, list) in ExclusiveLists::read(reader, notes).iter() {
+        let is_covered = |rules: &&mut DeclaredRules<'a>| rules.group == group && rules.direction == direction;
+
+        let mut resources = Vec::new();
+        for rules in separate.iter_mut().filter(is_covered) {
+            resources.push(rules.item);
+            if list.omits(rules.item) && document.previous(rules.item).is_none() {
+                notes.push(format!("the apply revokes {}, because {} does not list it", rules.place(), list.place));
+                rules.peers.clear();
+            }
+        }
+
+        // Rules that the group itself declares come back with the next apply.
+        let is_only_in_state =
+            |rules: &&mut DeclaredRules<'a>| !declares_own_rules(reader, rules.item, &rules.block[0]);
+        if list.lists_only(&resources) {
+            inline.iter_mut().filter(is_covered).filter(is_only_in_state).for_each(|rules| rules.peers.clear());
+        }
+    }
 }
 
 /// Returns the identities of the inline rules that the plan removes from the groups that it updates in place.

@@ -3,7 +3,11 @@
 //! `members` has already joined those of one configuration. The join is repeated after each merge. A half that stays
 //! alone gets a group that the input lacks, and so a note if a plan may expose it.
 
-use crate::verify::exposure::inventory::{Addressing, GroupMember, Inventory, LaunchTemplate, Launches, TemplateUser};
+use std::collections::BTreeSet;
+
+use crate::verify::exposure::inventory::{
+    Addressing, GroupMember, Inventory, LaunchTemplate, Launches, TemplateUser, may_be_same_region,
+};
 
 /// Joins the planned resources and the prior ones.
 pub(super) fn join(inventory: &mut Inventory) {
@@ -18,44 +22,51 @@ pub(super) fn join(inventory: &mut Inventory) {
     join_users(inventory);
     let launches = &inventory.launches;
     let used: Vec<String> =
-        launches.users.iter().filter_map(|user| Some(template_of(launches, user)?.place.clone())).collect();
+        launches.users.iter().flat_map(|user| templates_of(launches, user)).map(|one| one.place.clone()).collect();
     // Another stack can use a template only once it exists.
     add_unseen_users(inventory, |one| {
         existing.contains(&one.place) && !one.has_local_user && !used.contains(&one.place)
     });
 }
 
-/// A data source shows a template as it was before the plan, so the unit that manages it comes first. Names can repeat
-/// across accounts, so they count only where an id is lacking.
-fn template_of<'a>(launches: &'a Launches, user: &TemplateUser) -> Option<&'a LaunchTemplate> {
+/// Returns the templates that a user may mean. A data source shows a template as it was before the plan, so it counts
+/// only if no unit manages one. Names can repeat across accounts, so they count only where an id is lacking.
+fn templates_of<'a>(launches: &'a Launches, user: &TemplateUser) -> Vec<&'a LaunchTemplate> {
     let is_named = |template: &&LaunchTemplate| match (&user.template_id, &template.id) {
         (Some(wanted), Some(id)) => wanted == id,
-        _ => user.template_name.is_some() && user.template_name == template.name,
+        _ => {
+            user.template_name.is_some()
+                && user.template_name == template.name
+                && may_be_same_region(user.region.as_deref(), template.region.as_deref())
+        }
     };
-    launches.templates.iter().filter(is_named).min_by_key(|template| template.is_looked_up)
+    let (looked_up, managed): (Vec<_>, Vec<_>) =
+        launches.templates.iter().filter(is_named).partition(|template| template.is_looked_up);
+    if managed.is_empty() { looked_up } else { managed }
 }
 
 fn join_users(inventory: &mut Inventory) {
     let Inventory { launches, members, .. } = inventory;
     // An earlier join may have added members for the templates themselves.
     members.retain(|member| !launches.unjoined.contains(&member.place) || member.is_placeholder());
-    launches.unjoined.clear();
 
+    let mut unjoined = BTreeSet::new();
     for user in &launches.users {
         let unseen;
-        let template = match template_of(launches, user) {
-            Some(template) => template,
+        let mut templates = templates_of(launches, user);
+        if templates.is_empty() {
             // The user's own groups are checked as they are.
-            None if user.settings.groups != Some(Vec::new()) => continue,
-            None => {
-                launches.unjoined.insert(user.place.clone());
-                unseen = LaunchTemplate::unseen(user.template_id.as_ref().or(user.template_name.as_ref()));
-                &unseen
+            if user.settings.groups != Some(Vec::new()) {
+                continue;
             }
-        };
+            unseen = LaunchTemplate::unseen(user.template_id.as_ref().or(user.template_name.as_ref()));
+            templates.push(&unseen);
+            unjoined.insert(user.place.clone());
+        }
         members.retain(|member| member.place != user.place || member.is_placeholder());
-        members.extend(launched_members(launches, user, template));
+        members.extend(templates.into_iter().flat_map(|template| launched_members(launches, user, template)));
     }
+    launches.unjoined = unjoined;
 }
 
 fn launched_members(launches: &Launches, user: &TemplateUser, template: &LaunchTemplate) -> Vec<GroupMember> {

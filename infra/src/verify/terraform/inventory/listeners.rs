@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use packets::{TCP, UDP};
 use serde_json::Value;
 
+use super::namesakes::region_of;
 use crate::verify::exposure::inventory::{Forwarding, GroupMember, Listener, TargetGroup, TargetRegistration};
 use crate::verify::terraform::document::{TerraformResource, has_mark};
 use crate::verify::terraform::reader::{ResourceReader, value_at_path};
@@ -34,7 +35,7 @@ pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) 
         if member_addresses.contains(&item.address) {
             let alias = item.text(if item.kind == SCALING_GROUP { "name" } else { "private_ip" });
             for identifier in alias.map(str::to_owned).into_iter().chain([reader.id(item), item.address.clone()]) {
-                forwarding.places.insert(identifier, item.address.clone());
+                forwarding.places.insert((identifier, item.address.clone(), region_of(item).map(str::to_owned)));
             }
         }
     }
@@ -118,7 +119,8 @@ fn registrations<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -
     let mut registered = Vec::new();
     let mut register = |group_path: &[&str], target: Option<String>, own_port: Option<u16>| {
         for target_group in reader.ids_at(item, group_path, TARGET_GROUPS).into_iter().flatten() {
-            registered.push(TargetRegistration { target_group, target: target.clone(), own_port });
+            let region = region_of(item).map(str::to_owned);
+            registered.push(TargetRegistration { target_group, target: target.clone(), region, own_port });
         }
     };
     let itself = || Some(item.address.clone());

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::namesakes::are_apart;
 use crate::verify::terraform::document::{TerraformJson, TerraformResource, has_mark};
 
 const TYPES: [&str; 5] = ["aws_security_group", "aws_vpc", "aws_subnet", "aws_eip", "aws_ec2_managed_prefix_list"];
@@ -55,11 +56,10 @@ pub(super) fn resolve_deferred(document: &mut TerraformJson) {
 /// Returns the resource or completed data source that `lookup` finds, unless there are none or several.
 fn unique_match<'a>(document: &'a TerraformJson, lookup: &TerraformResource) -> Option<&'a TerraformResource> {
     let resolved_lookups = document.data.iter().filter(|resource| !has_mark(&resource.unknown));
-    let mut candidates = document
-        .items
-        .iter()
-        .chain(resolved_lookups)
-        .filter(|resource| resource.kind == lookup.kind && matches(lookup, resource));
+    let mut candidates =
+        document.items.iter().chain(resolved_lookups).filter(|resource| {
+            resource.kind == lookup.kind && matches(lookup, resource) && !are_apart(lookup, resource)
+        });
     let target = candidates.next()?;
     // Several matches are still one result if they have the same id, like a resource and its data source.
     let is_unique = candidates.all(|other| other.text("id").is_some() && other.text("id") == target.text("id"));

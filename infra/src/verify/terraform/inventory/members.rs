@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 use super::addressing::{INTERFACE_OWNERS, PublicAddressing};
+use super::namesakes::{self, are_apart, region_of};
 use super::subnets::SUBNETS;
 use crate::verify::exposure::inventory::{
     Addressing, GroupMember, LaunchSettings, LaunchTemplate, Launches, TemplateUser,
@@ -34,6 +35,9 @@ const TEMPLATE_ATTRIBUTES: [&str; 4] = ["id", "name", "launch_template_id", "lau
 /// Prefixes of the resource types whose `port` is that of a database or a cache.
 const DATABASES: &[&str] =
     &["aws_db_instance", "aws_rds_", "aws_docdb_", "aws_neptune_", "aws_redshift", "aws_elasticache_", "aws_memorydb_"];
+/// The attributes that name a database's subnet group, each with the group's type.
+const SUBNET_GROUPS: [(&str, &str); 2] =
+    [("db_subnet_group_name", "aws_db_subnet_group"), ("cluster_subnet_group_name", "aws_redshift_subnet_group")];
 const GROUP_ATTACHMENT: &str = "aws_network_interface_sg_attachment";
 
 /// Prefixes of resource types that neither have network interfaces nor assign groups to any.
@@ -96,7 +100,7 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> Vec<GroupMember> {
     for item in items {
         match item.kind.as_str() {
             "aws_instance" | "aws_spot_instance_request" | "aws_network_interface" => {
-                members.push(member_reader.instance(item));
+                members.extend(member_reader.instance(item));
             }
             "aws_lb" | "aws_alb" | "aws_elb" => members.extend(member_reader.load_balancer(item)),
             "aws_db_instance" => members.extend(member_reader.by_attribute_names(item)),
@@ -125,10 +129,11 @@ pub(super) fn read_launches(reader: &ResourceReader<'_>) -> Launches {
 
     let mut used = BTreeSet::new();
     for item in &document.items {
-        match member_reader.launch_template(item) {
-            Some(template) => used.extend([&template.address]),
-            None => launches.users.extend(member_reader.template_user(item)),
+        let templates = member_reader.launch_templates(item);
+        if templates.iter().all(Option::is_none) {
+            launches.users.extend(member_reader.template_user(item));
         }
+        used.extend(templates.into_iter().flatten().map(|template| &template.address));
     }
 
     let is_template = |item: &&TerraformResource| [LAUNCH_TEMPLATE, LAUNCH_CONFIGURATION].contains(&item.kind.as_str());
@@ -138,6 +143,7 @@ pub(super) fn read_launches(reader: &ResourceReader<'_>) -> Launches {
         place: item.address.clone(),
         id: item.text("id").map(str::to_owned),
         name: item.text("name").map(str::to_owned),
+        region: region_of(item).map(str::to_owned),
         is_looked_up: item.is_data(),
         has_local_user: used.contains(&item.address),
         settings: member_reader.launch_settings(item),
@@ -152,10 +158,10 @@ pub(super) fn looked_up_balancer<'a>(reader: &ResourceReader<'a>, item: &'a Terr
     members
 }
 
-pub(super) fn database_ports(reader: &ResourceReader<'_>) -> BTreeMap<String, u16> {
+pub(super) fn database_ports(reader: &ResourceReader<'_>) -> BTreeMap<String, Option<u16>> {
     let databases =
         reader.document().items.iter().filter(|item| DATABASES.iter().any(|one| item.kind.starts_with(one)));
-    databases.filter_map(|item| Some((item.address.clone(), super::listeners::port_at(item, &["port"])?))).collect()
+    databases.map(|item| (item.address.clone(), super::listeners::port_at(item, &["port"]))).collect()
 }
 
 /// The attribute through which a plan most likely exposes a member: one that it changes.
@@ -231,13 +237,17 @@ fn visible_addresses(item: &TerraformResource) -> Vec<IpAddr> {
 }
 
 impl<'a> MemberReader<'_, 'a> {
-    /// Reads an instance or a network interface. Its groups are its own, else those of its launch template, else the
-    /// default groups. `None` stands for unknown groups, and an empty list for unset ones.
-    fn instance(&self, item: &'a TerraformResource) -> GroupMember {
-        let is_new = item.text("id").is_none();
+    /// Reads an instance or a network interface, once for each launch template that it may have.
+    fn instance(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
         // Before the launch, a template or an interface may supply the groups and the public address.
-        let template = if is_new { self.launch_template(item) } else { None };
+        let templates = if item.text("id").is_none() { self.launch_templates(item) } else { vec![None] };
+        templates.into_iter().map(|template| self.instance_from(item, template)).collect()
+    }
 
+    /// An instance's groups are its own, else those of its launch template, else the default groups. `None` stands for
+    /// unknown groups, and an empty list for unset ones.
+    fn instance_from(&self, item: &'a TerraformResource, template: Option<&'a TerraformResource>) -> GroupMember {
+        let is_new = item.text("id").is_none();
         let mut groups = self.groups(item);
         if is_new && groups.as_ref().is_some_and(Vec::is_empty) {
             if Self::may_inherit_unknown_groups(item, template) {
@@ -246,7 +256,7 @@ impl<'a> MemberReader<'_, 'a> {
             groups = template.map_or(groups, |template| self.groups(template));
         }
         if groups.as_ref().is_some_and(Vec::is_empty) {
-            groups = Some(self.default_groups());
+            groups = Some(self.default_groups(item));
         }
 
         let mut subnet = self.reader.single_id(item, "subnet_id", SUBNETS);
@@ -317,33 +327,59 @@ impl<'a> MemberReader<'_, 'a> {
         members
     }
 
-    /// Reads a resource of any other type. Its launch template or RDS cluster may supply some of its settings.
+    /// Reads a resource of any other type, once for each launch template and database cluster that it may have.
     fn by_attribute_names(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
-        let template = self.launch_template(item);
-        let cluster = self.named(item, &["cluster_identifier"], "aws_rds_cluster");
+        let clusters = match cluster_type(item) {
+            Some(kind) => self.named(item, &["cluster_identifier"], kind),
+            None => vec![None],
+        };
+
+        let mut members = Vec::new();
+        for template in self.launch_templates(item) {
+            members.extend(clusters.iter().flat_map(|cluster| self.with_settings_of(item, template, *cluster)));
+        }
+        members
+    }
+
+    /// Reads a resource whose launch template or cluster may supply some of its settings.
+    fn with_settings_of(
+        &self,
+        item: &'a TerraformResource,
+        template: Option<&'a TerraformResource>,
+        cluster: Option<&'a TerraformResource>,
+    ) -> Vec<GroupMember> {
         let setting_sources: Vec<_> = [Some(item), template, cluster].into_iter().flatten().collect();
-        let groups = setting_sources
-            .iter()
-            .map(|source| self.groups(source))
-            .collect::<Option<Vec<_>>>()
-            .map(|all| all.concat());
+        let groups = if cluster.is_none() && cluster_type(item).is_some() {
+            // This id is in no inventory, like that of any group of another stack.
+            Some(vec![format!("the groups of the cluster of {}", item.address)])
+        } else {
+            setting_sources.iter().map(|source| self.groups(source)).collect::<Option<Vec<_>>>().map(|all| all.concat())
+        };
         let uses_no_groups = groups.as_ref().is_some_and(Vec::is_empty);
         if uses_no_groups {
             return Vec::new();
         }
 
-        let subnet_group = setting_sources
-            .iter()
-            .find_map(|source| self.named(source, &["db_subnet_group_name"], "aws_db_subnet_group"))
-            .or_else(|| self.named(item, &["cluster_subnet_group_name"], "aws_redshift_subnet_group"));
-        let mut subnets = self.ids(subnet_group.unwrap_or(item), SUBNET_ATTRIBUTES, SUBNETS);
-        if subnets.as_ref().is_some_and(Vec::is_empty) {
-            subnets = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS));
+        let member = GroupMember { groups, ..unknown_member(item) };
+        let mut members = Vec::new();
+        for subnet_group in self.subnet_groups(&setting_sources) {
+            let mut subnets = self.ids(subnet_group.unwrap_or(item), SUBNET_ATTRIBUTES, SUBNETS);
+            if subnets.as_ref().is_some_and(Vec::is_empty) {
+                subnets = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS));
+            }
+            members.extend(in_subnets(member.clone(), subnets));
         }
 
-        let mut members = in_subnets(GroupMember { groups, ..unknown_member(item) }, subnets);
         self.set_public_addresses(&mut members, item, template, &setting_sources);
         members
+    }
+
+    /// Returns the subnet groups that a database may have, by the first of its `setting_sources` that names one.
+    fn subnet_groups(&self, setting_sources: &[&'a TerraformResource]) -> Vec<Option<&'a TerraformResource>> {
+        let named_by = |source: &&'a TerraformResource| {
+            SUBNET_GROUPS.map(|(attribute, kind)| self.named(source, &[attribute], kind))
+        };
+        first_found(setting_sources.iter().flat_map(named_by))
     }
 
     /// Records whether the `members` of `item`, one for each subnet, have public addresses. For IPv4, the first of the
@@ -391,10 +427,14 @@ impl<'a> MemberReader<'_, 'a> {
             self.reader.id(item) == id || item.text("primary_network_interface_id") == Some(id)
         };
         let owner = self.reader.document().items.iter().find(is_owner);
-        match owner.and_then(|owner| members.iter_mut().find(|member| member.place == owner.address)) {
+        let is_owners = |member: &GroupMember| owner.is_some_and(|owner| member.place == owner.address);
+        if !members.iter().any(is_owners) {
+            members.push(GroupMember { groups, ..unknown_member(attachment) });
+            return;
+        }
+        for member in members.iter_mut().filter(|member| is_owners(member)) {
             // If either list of groups is unknown, so is the combined one.
-            Some(member) => member.groups = member.groups.take().zip(groups).map(|(own, more)| [own, more].concat()),
-            None => members.push(GroupMember { groups, ..unknown_member(attachment) }),
+            member.groups = member.groups.take().zip(groups.clone()).map(|(own, more)| [own, more].concat());
         }
     }
 
@@ -422,31 +462,31 @@ impl<'a> MemberReader<'_, 'a> {
         // In a default VPC, groups may be given by name. An existing instance lists the same groups by id too.
         let ids_cover_names = item.text("id").is_some() && !ids.is_empty();
         if !ids_cover_names {
-            ids.extend(names.into_iter().map(|name| self.group_id_by_name(name)));
+            ids.extend(names.iter().flat_map(|name| self.group_ids_by_name(item, name)));
         }
         Some(ids)
     }
 
-    /// Returns the id of the group with this name, or the name itself if the document has no such group.
-    fn group_id_by_name(&self, name: String) -> String {
-        let mut groups = self.reader.document().items.iter().filter(|item| GROUP.contains(&item.kind.as_str()));
-        let group = groups.find(|group| group.text("name") == Some(&name));
-        group.map_or(name, |group| self.reader.id(group))
+    /// Returns the ids of the groups that `item` may mean by this name. The name stands for one outside the document.
+    fn group_ids_by_name(&self, item: &'a TerraformResource, name: &str) -> Vec<String> {
+        let groups = self.reader.document().items.iter().filter(|group| GROUP.contains(&group.kind.as_str()));
+        let groups = groups.filter(|group| group.text("name") == Some(name)).collect();
+        let chosen = namesakes::choose(self.reader, item, &["security_groups"], groups);
+        chosen.into_iter().map(|group| group.map_or_else(|| name.to_owned(), |group| self.reader.id(group))).collect()
     }
 
     /// The groups that an instance may get if it names none.
-    fn default_groups(&self) -> Vec<String> {
-        let items = self.reader.document().items.iter();
-        items.filter(|item| item.kind == "aws_default_security_group").map(|item| self.reader.id(item)).collect()
+    fn default_groups(&self, item: &TerraformResource) -> Vec<String> {
+        let defaults = self.reader.document().items.iter().filter(|group| group.kind == "aws_default_security_group");
+        defaults.filter(|group| !are_apart(item, group)).map(|group| self.reader.id(group)).collect()
     }
 
-    fn launch_template(&self, item: &'a TerraformResource) -> Option<&'a TerraformResource> {
-        let template_named_in = |block: &[&str]| {
-            TEMPLATE_ATTRIBUTES.iter().find_map(|name| self.named(item, &[block, &[*name]].concat(), LAUNCH_TEMPLATE))
-        };
-        let mut present_blocks = TEMPLATE_BLOCKS.into_iter().filter(|block| value_at_path(item, block).is_some());
-        let template = present_blocks.find_map(template_named_in);
-        template.or_else(|| self.named(item, &["launch_configuration"], LAUNCH_CONFIGURATION))
+    /// Returns the launch templates that a resource may have. `None` stands for none, or one outside the document.
+    fn launch_templates(&self, item: &'a TerraformResource) -> Vec<Option<&'a TerraformResource>> {
+        let present_blocks = TEMPLATE_BLOCKS.into_iter().filter(|block| value_at_path(item, block).is_some());
+        let paths = present_blocks.flat_map(|block| TEMPLATE_ATTRIBUTES.map(|name| [block, &[name]].concat()));
+        let templates = paths.map(|path| self.named(item, &path, LAUNCH_TEMPLATE));
+        first_found(templates.chain([self.named(item, &["launch_configuration"], LAUNCH_CONFIGURATION)]))
     }
 
     /// Reads a resource that names a template, unless it is an instance that already has its groups.
@@ -471,7 +511,8 @@ impl<'a> MemberReader<'_, 'a> {
                 settings.ipv4 = Some(Addressing::Public);
             }
         }
-        Some(TemplateUser { place: item.address.clone(), template_id, template_name, settings })
+        let region = region_of(item).map(str::to_owned);
+        Some(TemplateUser { place: item.address.clone(), template_id, template_name, region, settings })
     }
 
     fn launch_settings(&self, item: &'a TerraformResource) -> LaunchSettings {
@@ -491,28 +532,35 @@ impl<'a> MemberReader<'_, 'a> {
             |block: &Value| TEMPLATE_ATTRIBUTES.iter().all(|name| block[name].as_str().is_none_or(str::is_empty));
         let is_unknown = TEMPLATE_BLOCKS.iter().filter_map(|block| value_at_path(item, block)).any(lacks_name)
             || has_mark(&item.unknown["launch_configuration"]);
-        is_unknown && self.launch_template(item).is_none()
+        is_unknown && self.launch_templates(item).iter().all(Option::is_none)
     }
 
-    /// The resource of this type that an attribute names by id or name.
-    fn named(&self, item: &'a TerraformResource, path: &[&str], kind: &str) -> Option<&'a TerraformResource> {
+    /// Returns the resources of this type that an attribute may name, as [`namesakes::choose`] does.
+    fn named(&self, item: &'a TerraformResource, path: &[&str], kind: &str) -> Vec<Option<&'a TerraformResource>> {
         let Some(value) = value_at_path(item, path) else {
             // An omitted attribute names a resource only if it is unknown and its expression refers to exactly one.
             let is_unknown = has_mark(&item.unknown[path[0]]);
-            if !is_unknown {
-                return None;
-            }
-            let candidates = self.reader.candidates(item, path, &[kind]);
-            return if let [only] = candidates[..] { Some(only) } else { None };
+            let candidates = if is_unknown { self.reader.candidates(item, path, &[kind]) } else { Vec::new() };
+            return vec![if let [only] = candidates[..] { Some(only) } else { None }];
         };
-        let identifier = value.as_str().filter(|identifier| !identifier.is_empty())?;
-        let has_name = |resource: &TerraformResource| {
+        let Some(identifier) = value.as_str().filter(|identifier| !identifier.is_empty()) else { return vec![None] };
+
+        let has_name = |resource: &&TerraformResource| {
             ["id", "name", "cluster_identifier"].iter().any(|name| resource.text(name) == Some(identifier))
         };
-        self.reader
-            .document()
-            .items
-            .iter()
-            .find(|resource| resource.kind == kind && resource.address != item.address && has_name(resource))
+        let of_type = self.reader.document().items.iter().filter(|resource| resource.kind == kind);
+        namesakes::choose(self.reader, item, path, of_type.filter(has_name).collect())
     }
+}
+
+/// Returns the type of the cluster from which a database instance takes its groups, if it is of such a type.
+fn cluster_type(item: &TerraformResource) -> Option<&str> {
+    item.kind.strip_suffix("_instance").filter(|kind| kind.ends_with("_cluster"))
+}
+
+/// Returns the first result of [`MemberReader::named`] that has a resource of the document.
+fn first_found<'a>(
+    mut results: impl Iterator<Item = Vec<Option<&'a TerraformResource>>>,
+) -> Vec<Option<&'a TerraformResource>> {
+    results.find(|found| found.iter().any(Option::is_some)).unwrap_or_else(|| vec![None])
 }

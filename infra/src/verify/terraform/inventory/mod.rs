@@ -5,11 +5,13 @@
 //! what network load balancers forward to them, and `subnets` routes and network ACLs. `prior` reads the state before a
 //! plan, `lineage` matches its groups to the planned ones, and `omissions` recognizes a targeted plan. `lookups` fills
 //! deferred data sources, `edits` finds changed attributes, and `units` merges configurations, across which `launches`
-//! joins launch templates. Any other value that is not known before the apply stays unknown.
+//! joins launch templates. `exclusive` finds the rules that a list of allowed ones revokes, and `namesakes` the resource
+//! that a name means. Any other value that is not known before the apply stays unknown.
 
 mod addressing;
 mod completion;
 mod edits;
+mod exclusive;
 mod groups;
 mod implicit;
 mod launches;
@@ -17,6 +19,7 @@ mod lineage;
 mod listeners;
 mod lookups;
 mod members;
+mod namesakes;
 mod omissions;
 mod prefix_lists;
 mod prior;

@@ -2,8 +2,10 @@
 //!
 //! kvctl's process tests cover a plan that Terraform itself made.
 
+mod exclusive;
 mod joins;
 mod load_balancers;
+mod namesakes;
 mod pull_requests;
 mod stacks;
 
@@ -247,5 +249,28 @@ fn sensitive_values_appear_in_no_finding_or_change() {
             let text = json!([verify(&all, &[]), verify_changes(&all, &[]), list_changes(&all)]).to_string();
             assert!(text.contains("KV-OPEN-005/") && !text.contains(secret), "{attribute}: {text}");
         }
+    }
+}
+
+#[test]
+fn value_that_grows_without_bound_is_unknown() {
+    // Each step reads the local before it as `X`.
+    for (first, step) in [
+        (r#""0.0.0.0/0""#, r#""${X}${X}""#),
+        (r#""0.0.0.0/0""#, r#"join(X, split(".", X))"#),
+        (r#""0.0.0.0/0""#, r#"format("%s%s", X, X)"#),
+        (r#"["0.0.0.0/0"]"#, "concat(X, X)"),
+        (r#"["0.0.0.0/0"]"#, "[X, X]"),
+        (r#"["0.0.0.0/0", "::/0"]"#, "[for a in X : X]"),
+        (r#"["%s0.0.0.0/0", "%s"]"#, r#"formatlist(join("", ["%s", element(X, 1), element(X, 1)]), X)"#),
+    ] {
+        let local = |number: usize| format!("l{number} = {}\n", step.replace('X', &format!("local.l{}", number - 1)));
+        let source = format!(
+            "locals {{\nl0 = {first}\n{}}}\nresource \"aws_security_group_rule\" \"r\" {{ cidr_blocks = flatten([local.l30]) }}",
+            (1..=30).map(local).collect::<String>()
+        );
+        let document = plan(&[rule(json!({"cidr_blocks": "?"}))]);
+        assert_eq!(found(&document, &[("", &source)]), "007?High", "{step}");
+        assert_ne!(found(&document, &[("", &source.replace("[local.l30]", "[\"0.0.0.0/0\"]"))]), "007?High");
     }
 }

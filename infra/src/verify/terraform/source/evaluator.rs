@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::functions;
 use super::modules::TerraformSource;
 use super::value::PartialValue::{self, Bool, Error, List, Map, Module, Null, Number, Resource, Text, Unknown};
-use super::value::{Order, literal_key};
+use super::value::{MAX_SIZE, Order, literal_key};
 use crate::verify::terraform::document::{ModuleSegment, TerraformJson, TerraformResource, has_mark};
 
 /// The deepest nesting of expressions and references, which bounds the stack.
@@ -24,6 +24,8 @@ const MAX_DEPTH: usize = 96;
 /// The evaluation steps allowed for a plan, and for each of its resources. After that, everything is unknown.
 const BASE_STEPS: usize = 1_000_000;
 const STEPS_PER_RESOURCE: usize = 10_000;
+/// The bytes of new values that count as one step, so that the steps also bound the memory.
+const BYTES_PER_STEP: usize = 128;
 /// A position above that of every binding.
 const NO_BINDING_READ: usize = usize::MAX;
 /// String attributes that AWS assigns during the apply, and that are worth following.
@@ -307,14 +309,18 @@ impl<'a> Evaluator<'a> {
         // Its address in memory identifies it.
         let key = if scope.bindings.is_empty() { None } else { Some((scope.path.to_vec(), format!("{expression:p}"))) };
         if let Some(known) = key.as_ref().and_then(|key| self.cache.borrow().get(key).cloned()) {
-            return known;
+            return self.charge(known, false);
         }
 
         // `lowest_binding` records the index of the outermost binding that is read. It is reset for this expression,
         // and merged into the enclosing expression's record at the end.
         let outer_lowest_binding = self.lowest_binding.replace(NO_BINDING_READ);
         self.depth.set(self.depth.get() + 1);
-        let value = self.compute(scope, expression).unwrap_or(Unknown);
+        let builds_collection = matches!(
+            expression,
+            Expression::Array(_) | Expression::Object(_) | Expression::FuncCall(_) | Expression::ForExpr(_)
+        );
+        let value = self.charge(self.compute(scope, expression).unwrap_or(Unknown), builds_collection);
         self.depth.set(self.depth.get() - 1);
 
         // A value that read none of the scope's bindings is the same for every instance.
@@ -324,6 +330,16 @@ impl<'a> Evaluator<'a> {
         }
         self.lowest_binding.set(outer_lowest_binding.min(self.lowest_binding.get()));
         value
+    }
+
+    /// Takes steps for the memory of a new value, which is unknown if it is too large. Text is always a new copy.
+    fn charge(&self, value: PartialValue, is_new_collection: bool) -> PartialValue {
+        if !is_new_collection && !matches!(value, Text(_)) {
+            return value;
+        }
+        let size = value.bounded_size();
+        self.steps_left.set(self.steps_left.get().saturating_sub(size.unwrap_or(MAX_SIZE) / BYTES_PER_STEP));
+        if size.is_some() { value } else { Unknown }
     }
 
     fn compute(&self, scope: &EvaluationScope<'_>, expression: &Expression) -> Option<PartialValue> {

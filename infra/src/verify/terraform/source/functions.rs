@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use hcl_edit::expr::BinaryOperator;
 
-use super::value::Order;
 use super::value::PartialValue::{self, Bool, Error, List, Map, Null, Number, Text, Unknown};
+use super::value::{ELEMENT_SIZE, MAX_SIZE, Order};
 
 /// Evaluates the function `name`. An error in an argument is the result, except in `try` and `can`, which catch it.
 pub(super) fn call(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
@@ -21,7 +21,22 @@ pub(super) fn call(name: &str, args: &[PartialValue]) -> Option<PartialValue> {
         ("can", [argument]) if argument.has_unknown() => None,
         ("can", [argument]) => Some(Bool(*argument != Error)),
         _ if args.contains(&Error) => Some(Error),
+        _ if size_estimate(name, args) > MAX_SIZE => None,
         _ => select(name, args).or_else(|| build_collection(name, args)).or_else(|| build_text(name, args)),
+    }
+}
+
+/// Estimates the size of a result that can be many times as large as the arguments, before it is built.
+fn size_estimate(name: &str, args: &[PartialValue]) -> usize {
+    match (name, args) {
+        ("join" | "formatlist", [Text(repeated), List(items, _)]) => repeated.len().saturating_mul(items.len()),
+        ("split", [Text(separator), Text(text)]) => text.matches(separator).count() * ELEMENT_SIZE,
+        // A list that is passed several times is shared until these functions copy it.
+        ("concat" | "merge", _) => {
+            let mut sizes = args.iter().map(PartialValue::bounded_size);
+            sizes.try_fold(0, |sum, size| Some(sum + size?).filter(|sum| *sum <= MAX_SIZE)).unwrap_or(usize::MAX)
+        }
+        _ => 0,
     }
 }
 

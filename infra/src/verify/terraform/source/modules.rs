@@ -159,7 +159,7 @@ fn shadowed_tf_name(path: &str) -> Option<String> {
 ///
 /// hcl-edit refuses a line break beside an operator in `{ for ... }`, which Terraform allows and widely used modules
 /// have. Such a break is replaced by a space, so all offsets stay the same.
-fn parse_file(original: &str) -> Result<Body, usize> {
+pub(super) fn parse_file(original: &str) -> Result<Body, usize> {
     let mut text = original.to_owned();
     let mut error_offset = 0;
     for _ in 0..MAX_JOINED_LINES {

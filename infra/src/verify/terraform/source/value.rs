@@ -14,6 +14,13 @@ use crate::verify::terraform::document::ModuleSegment;
 /// Encloses a placeholder. This noncharacter is not meant to occur in text, and text that has it counts as unknown.
 const MARK: char = '\u{fdd0}';
 
+/// The size limit of a computed value, in bytes. Each local can double the size of the one before it.
+pub(super) const MAX_SIZE: usize = 8 * 1024 * 1024;
+/// The bytes that an element counts as, in addition to its text.
+pub(super) const ELEMENT_SIZE: usize = 16;
+/// The deepest nesting of a computed value, which bounds the stack.
+const MAX_NESTING: usize = 64;
+
 /// The result of evaluating an expression before the apply.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::verify::terraform) enum PartialValue {
@@ -114,6 +121,31 @@ impl PartialValue {
     /// The elements of a list or set, if their positions are known.
     pub(super) fn ordered(&self) -> Option<&[Self]> {
         if let Self::List(items, Order::Indexed | Order::Set) = self { Some(items) } else { None }
+    }
+
+    /// Returns the size in bytes, or `None` if the value is too large or too deeply nested. Shared parts count each
+    /// time, so the walk must end at the limit.
+    pub(super) fn bounded_size(&self) -> Option<usize> {
+        let mut size = 0;
+        let mut pending = vec![(self, 0)];
+        while let Some((value, depth)) = pending.pop() {
+            let count_before = pending.len();
+            match value {
+                Self::Text(text) => size += text.len(),
+                Self::List(items, _) => pending.extend(items.iter().map(|item| (item, depth + 1))),
+                Self::Map(entries) => {
+                    size += entries.keys().map(String::len).sum::<usize>();
+                    pending.extend(entries.values().map(|entry| (entry, depth + 1)));
+                }
+                _ => {}
+            }
+
+            size += (pending.len() - count_before) * ELEMENT_SIZE;
+            if size > MAX_SIZE || depth > MAX_NESTING {
+                return None;
+            }
+        }
+        Some(size)
     }
 
     pub(super) fn has_unknown(&self) -> bool {

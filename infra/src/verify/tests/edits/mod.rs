@@ -8,3 +8,4 @@ pub(super) mod attributes;
 pub(super) mod nacls;
 pub(super) mod network;
 pub(super) mod sg;
+pub(super) mod surroundings;

@@ -2,7 +2,7 @@
 //!
 //! Subnets, tables and gateways are named by role; targets of routes are `igw`, `nat:ZONE`, `blackhole` or any id.
 
-use crate::network::RuleSpec;
+use crate::network::{DeniedSpec, RuleSpec};
 use crate::observed::ObservedResource;
 use crate::resource::{Kind, Reference, Route, RouteTarget, Spec, Subnet};
 use crate::verify::tests::Edit;
@@ -10,6 +10,8 @@ use crate::verify::tests::fixture::VerifyFixture;
 
 pub(in crate::verify::tests) const EDITS: &[(&str, Edit)] = &[
     ("ask", rebuild_with_rule),
+    ("deny", rebuild_with_denied_row),
+    ("specify", rebuild_with_setting),
     ("vpc-dns-off", vpc_dns_off),
     ("subnet-public", |bed, words| edit_subnet(bed, words, |subnet, _| subnet.public_addresses = true)),
     ("subnet-zone", |bed, words| edit_subnet(bed, words, |subnet, to| to[0].clone_into(&mut subnet.zone))),
@@ -64,6 +66,21 @@ fn rebuild_with_rule(fixture: &mut VerifyFixture, args: &[&str]) {
         description: "asked for".to_owned(),
     });
     *fixture = VerifyFixture::of(draft);
+}
+
+/// `0.0.0.0/0 nodes tcp 22`: rebuilds the network with this row of `denied` in its specification.
+fn rebuild_with_denied_row(fixture: &mut VerifyFixture, args: &[&str]) {
+    let [from, to, protocol, ports] = [0, 1, 2, 3].map(|at| args[at].to_owned());
+    let mut draft = fixture.network.draft().clone();
+    draft.denied.push(DeniedSpec { from, to, protocol, ports, reason: "forbidden".to_owned(), except: Vec::new() });
+    *fixture = VerifyFixture::of(draft);
+}
+
+/// `nat none`: rebuilds the network with this setting in its specification.
+fn rebuild_with_setting(fixture: &mut VerifyFixture, args: &[&str]) {
+    let mut draft = serde_json::to_value(fixture.network.draft()).expect("JSON");
+    draft[args[0]] = args[1].into();
+    *fixture = VerifyFixture::of(serde_json::from_value(draft).expect("a specification"));
 }
 
 /// `ingress|bidirectional [SUBNET]`: turns on VPC Block Public Access, with an exclusion for one subnet.

@@ -171,11 +171,11 @@ fn add_foreign_interface(fixture: &mut VerifyFixture, args: &[&str]) {
     add_interface(fixture, args[0], &group);
 }
 
-/// `ID BLOCK…`: adds a prefix list.
+/// `ID BLOCK…`: adds or replaces a prefix list.
 fn add_prefix_list(fixture: &mut VerifyFixture, args: &[&str]) {
     let entries = args[1..].iter().map(|block| block.parse().expect("a block")).collect();
     let lists = fixture.snapshot.surroundings.prefix_lists.as_mut().expect("taken");
-    assert!(lists.insert(args[0].to_owned(), entries).is_none());
+    lists.insert(args[0].to_owned(), entries);
 }
 
 /// `BLOCK`: the network gets IPv6 addresses.

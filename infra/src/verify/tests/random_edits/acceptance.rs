@@ -1,7 +1,7 @@
 //! Accepts an extra security group, edits it afterwards, and compares the verdict with the oracle for groups.
 //!
-//! A baseline must accept only the packets that it saw. A waiver, or a baseline without packets, accepts any rule that
-//! does not open one of the cluster's ports to the internet.
+//! A baseline must accept only the packets that it saw. One without packets accepts no rule. A waiver accepts any rule
+//! that does not open one of the cluster's ports to the internet.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,14 +13,15 @@ use super::cases::{Dice, two_zones};
 use crate::network::{Day, Waiver};
 use crate::plan::Risk;
 use crate::resource::Direction;
-use crate::verify::admission::unlimited_acceptance_notes;
 use crate::verify::baseline::{self, Baseline};
 use crate::verify::check::Topic;
+use crate::verify::extent::unlimited_waiver_notes;
 use crate::verify::finding::{VerifyReport, VerifyVerdict};
 use crate::verify::fix::plan_repair;
 use crate::verify::snapshot::Interface;
 use crate::verify::tests::brute::groups_allow;
 use crate::verify::tests::fixture::VerifyFixture;
+use crate::verify::tests::worsening::without_extents;
 use crate::verify::tests::{apply, fixture_with_edits, oracle_errors};
 use crate::verify::{plan_drift_repair, verify, waive};
 
@@ -68,7 +69,6 @@ impl Case {
         let surroundings = &mut self.fixture.snapshot.surroundings;
         self.description.push_str("; ACCEPTED");
         if choice == 0 {
-            surroundings.prefix_lists.as_mut().expect("taken").clear();
             return self.edit(dice, LIST);
         }
         if choice == 1 {
@@ -102,10 +102,11 @@ impl Case {
     }
 }
 
-fn waived(report: VerifyReport) -> VerifyReport {
+fn waived(report: VerifyReport, checks: &[&str]) -> VerifyReport {
     let until = Day::parse("2026-12-31").expect("a day");
-    let waiver = Waiver { check: "KV-SG-013".to_owned(), resource: None, reason: "required".to_owned(), until };
-    waive::apply(report, &[waiver], "2026-01-01").expect("valid").report
+    let waiver =
+        |check: &&str| Waiver { check: (*check).to_owned(), resource: None, reason: "required".to_owned(), until };
+    waive::apply(report, &checks.iter().map(waiver).collect::<Vec<_>>(), "2026-01-01").expect("valid").report
 }
 
 fn check_seed(seed: u64) -> Vec<String> {
@@ -117,13 +118,13 @@ fn check_seed(seed: u64) -> Vec<String> {
 
     let before = case.report();
     let admitted_before = case.admitted(&senders, &ports);
-    let text = Baseline::of(&before, "2026-01-01T00:00:00Z").to_json().expect("JSON");
+    let text = Baseline::of(&before, "2026-01-01T00:00:00Z", &[]).to_json().expect("JSON");
     let recorded = Baseline::parse(&text).expect("a baseline");
-    let mut of_earlier_release = Baseline { format: 1, packets: [].into(), ..recorded.clone() };
-    of_earlier_release.fingerprints.retain(|one| one.starts_with("KV-SG-013/"));
+    let of_earlier_release = without_extents(&recorded);
 
     case.edit_further(&mut dice);
     let after = case.report();
+    let admits_nothing = case.admitted(&senders, &ports).is_empty();
     let has_grown = !case.admitted(&senders, &ports).is_subset(&admitted_before);
     let cluster_ports = if case.is_on_balancer { &NODE_PORTS[..1] } else { &NODE_PORTS };
     let is_public = !case.admitted(&senders[..2], cluster_ports).is_empty();
@@ -132,8 +133,8 @@ fn check_seed(seed: u64) -> Vec<String> {
     for (what, report, must_fail) in [
         ("unchanged", baseline::compare(before, &recorded).report, false),
         ("baseline", baseline::compare(after.clone(), &recorded).report, has_grown),
-        ("earlier baseline", baseline::compare(after.clone(), &of_earlier_release).report, is_public),
-        ("waiver", waived(after), is_public),
+        ("earlier baseline", baseline::compare(after.clone(), &of_earlier_release).report, !admits_nothing),
+        ("waiver", waived(after, &["KV-SG-013", "KV-REACH-002"]), is_public),
     ] {
         if report.verdict != if must_fail { VerifyVerdict::Fail } else { VerifyVerdict::Pass } {
             faults.push(format!("KVCTL_SEED={seed}{}\n  {what}: {:?}", case.description, report.verdict));
@@ -161,31 +162,36 @@ fn baseline_accepts_no_new_source_of_the_default_group_or_a_prefix_list() {
         for (old, new) in sources.iter().flat_map(|old| sources.map(|new| (*old, new))) {
             let report = |edits: &str| fixture_with_edits(&edits.replace("OLD", old).replace("NEW", new)).report();
             let [old_block, new_block] = [old, new].map(|text| text.parse::<IpNet>().expect("a block"));
-            let recorded = Baseline::of(&report(accepted), "2026-01-01T00:00:00Z");
-            let of_earlier_release = Baseline { format: 1, packets: [].into(), ..recorded.clone() };
+            let recorded = Baseline::of(&report(accepted), "2026-01-01T00:00:00Z", &[]);
+            let of_earlier_release = without_extents(&recorded);
             let after = report(grown);
             let passes = |baseline| baseline::compare(after.clone(), baseline).report.verdict == VerifyVerdict::Pass;
 
             assert_eq!(passes(&recorded), old_block.contains(&new_block), "{grown}: {old}, {new}");
-            assert!(passes(&of_earlier_release), "{grown}: {old}, {new}");
+            assert!(!passes(&of_earlier_release), "{grown}: {old}, {new}");
         }
     }
 }
 
 #[test]
-fn note_says_what_a_group_admits_unless_its_packets_are_recorded() {
+fn note_says_what_a_waived_group_admits() {
     let edits = "sg-neighbour sg-ops vpc; sg-carry a1 sg-ops; sg-carry b1 sg-ops";
     let report = fixture_with_edits(&format!("{edits}; sg-foreign-rule sg-ops in tcp 22 10.9.0.0/16")).report();
-    let recorded = Baseline::of(&report, "2026-01-01T00:00:00Z");
-    let unrecorded = Baseline { packets: [].into(), ..recorded.clone() };
-    let notes = |baseline: &Baseline| {
-        Vec::from_iter(unlimited_acceptance_notes(&baseline::compare(report.clone(), baseline).report, Some(baseline)))
-    };
-    let state = "accepts any rule of sg-ops-name, which now admits tcp/22 from 10.9.0.0/16";
+    let recorded = Baseline::of(&report, "2026-01-01T00:00:00Z", &[]);
+    let note = "the waiver accepts any rule of sg-ops-name, which now admits tcp/22 from 10.9.0.0/16";
 
-    assert_eq!(notes(&recorded), [""; 0]);
-    assert_eq!(notes(&unrecorded), [format!("the baseline {state}; to accept only that, use --write-baseline again")]);
-    assert_eq!(unlimited_acceptance_notes(&waived(report), Some(&recorded)), [format!("the waiver {state}")].into());
+    assert_eq!(unlimited_waiver_notes(&baseline::compare(report.clone(), &recorded).report), [].into());
+    assert_eq!(unlimited_waiver_notes(&waived(report, &["KV-SG-013"])), [note.to_owned()].into());
+}
+
+#[test]
+fn waiver_of_a_group_does_not_accept_what_a_row_denies() {
+    for (port, verdict) in [(22, VerifyVerdict::Fail), (23, VerifyVerdict::Pass)] {
+        let group =
+            format!("sg-neighbour sg-ops vpc; sg-carry a1 sg-ops; sg-foreign-rule sg-ops in tcp {port} 192.0.2.0/24");
+        let report = fixture_with_edits(&format!("deny 0.0.0.0/0 nodes tcp 22; {group}")).report();
+        assert_eq!(waived(report, &["KV-SG-013"]).verdict, verdict, "{port}");
+    }
 }
 
 #[test]
@@ -204,5 +210,5 @@ fn opening_blames_only_the_wide_rule_and_fix_keeps_an_accepted_group() {
     assert_eq!(report.findings[0].fingerprint, "KV-SG-025/a1/sg-ops-name/tcp/7946");
     assert_eq!(report.findings[0].because, ["sgr-sg-ops-1"]);
     assert_eq!(steps_and_left(&report), (1, 0));
-    assert_eq!(steps_and_left(&waived(report)), (0, 1));
+    assert_eq!(steps_and_left(&waived(report, &["KV-SG-013"])), (0, 1));
 }

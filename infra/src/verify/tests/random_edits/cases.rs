@@ -29,6 +29,7 @@ const NETWORK_EDITS: &[&str] = &[
     "sg-prefix-list pl-2 198.51.100.0/24; sg-prefix-list pl-3 {198.51.100.0/24|192.168.0.0/16|198.51.0.0/16}; \
         route-add public pl-2 {blackhole|tgw-1|igw}; route-add public pl-3 {tgw-1|igw}",
     "route-add {public|private-us-east-1a} pl-unread {blackhole|tgw-1|igw|nat:us-east-1a|vpce-dynamodb}",
+    "route-propagate {public|private-us-east-1a} {198.51.100.0/24|192.168.0.0/16|0.0.0.0/0|10.0.32.0/19}",
     "route-target private-us-east-1a 0.0.0.0/0 {igw|blackhole|tgw-1|nat:us-east-1b}",
     "table-use {private-us-east-1b public|public-us-east-1b private-us-east-1b}",
     "{igw-delete|route-target public 0.0.0.0/0 tgw-1|route-remove public 0.0.0.0/0}",

@@ -62,7 +62,12 @@ impl Comparison<'_> {
         let VerifyReport { verdict, findings, .. } = self.report(Topic::Reachability);
         let is_wrong = |probe: &&Probe| matches!(probe.state, Some(TrafficState::Blocked | TrafficState::Open));
         let wrong = self.probes.iter().find(is_wrong);
-        if verdict != if wrong.is_some() { VerifyVerdict::Fail } else { VerifyVerdict::Pass } {
+        let expected = match wrong {
+            Some(_) => VerifyVerdict::Fail,
+            None if self.probes.iter().any(|probe| probe.is_unchecked) => VerifyVerdict::Unknown,
+            None => VerifyVerdict::Pass,
+        };
+        if verdict != expected {
             self.faults.push(format!("reachability: {verdict:?} for {:?}", wrong.map(|probe| probe.packet)));
         }
 

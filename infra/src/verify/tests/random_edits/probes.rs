@@ -41,6 +41,8 @@ pub(super) struct Probe {
     pub(super) has_wrong_groups: bool,
     /// Whether an intended packet takes a route of the cluster's own VPC that the specification lacks.
     pub(super) is_diverted: bool,
+    /// Whether a prefix list that was not read may reroute a packet that must arrive.
+    pub(super) is_unchecked: bool,
 }
 
 impl Probe {
@@ -109,7 +111,14 @@ impl<'a> Prober<'a> {
                 Fate::Uncertain | Fate::Unknown => TrafficState::Unknown,
                 Fate::Dropped => TrafficState::Filtered,
             });
-            return vec![Probe { packet, to, state, has_wrong_groups: is_admitted, is_diverted: false }];
+            return vec![Probe {
+                packet,
+                to,
+                state,
+                has_wrong_groups: is_admitted,
+                is_diverted: false,
+                is_unchecked: false,
+            }];
         }
 
         let zones = self.case.fixture.network.zones();
@@ -164,6 +173,7 @@ impl<'a> Prober<'a> {
             state: Some(state),
             has_wrong_groups: has_sender && is_refused,
             is_diverted: self.is_own_vpc && fate == Fate::Unknown,
+            is_unchecked: is_required && self.oracle.meets_unread_list(packet),
         }
     }
 

@@ -29,6 +29,7 @@ use crate::state;
 
 /// How long a command that also works from the cache waits for AWS.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(15);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The wait before a differing token list is read again, in case the first read missed a recent write.
 const REREAD_DELAY: Duration = Duration::from_secs(5);
 /// The parameters that every cluster has, whatever its nodes.
@@ -65,10 +66,25 @@ pub(crate) async fn resolve_current(
     resolve(session, request)
 }
 
-/// Updates the specification in the directory, if AWS responds. The caller's own connection reports bad credentials.
-pub(crate) async fn refresh_specification(session: &Session, request: &ClusterRequest) {
-    let refresh = Box::pin(resolve_current(session, request, SecretUse::None));
-    drop(clock::until(clock::monotonic_now() + REFRESH_TIMEOUT, refresh).await);
+/// Updates the specification in the directory, for a command whose result would be wrong with any other.
+///
+/// # Errors
+/// The credentials are unusable, or the record cannot be read (exit 11). A request with a file does not need the record.
+pub(crate) async fn refresh_specification(session: &Session, request: &ClusterRequest) -> Result<(), CommandError> {
+    let mut remote = RemoteState::connect(session, &resolve(session, request)?).await?;
+    let refresh = Box::pin(remote.refresh_config());
+    let refreshed = clock::until(clock::monotonic_now() + REFRESH_TIMEOUT, refresh).await;
+    let Err(error) = refreshed.unwrap_or_else(|| Err(CommandError::failed("no response in time"))) else {
+        return Ok(());
+    };
+
+    if request.file.is_some() {
+        warn_of_stale_cache(session, error.message());
+        return Ok(());
+    }
+    let message = format!("cannot read the specification of {}: {}", remote.target.name, error.message());
+    let unknown = error.hints().iter().fold(CommandError::new(Exit::Undetermined, message), CommandError::hint);
+    Err(unknown.hint("or pass the specification: -f cluster.yaml"))
 }
 
 /// Updates the directory with its secrets if the cluster has a record, and warns if that fails.
@@ -99,6 +115,22 @@ impl RemoteState {
         };
         self.load().await?;
         self.pull(secrets).await
+    }
+
+    /// Like `refresh` without secrets, but if another command holds the lock, it waits until the directory is current.
+    async fn refresh_config(&mut self) -> Result<(), CommandError> {
+        loop {
+            let lock = cache::lock_cache(&self.target.dir);
+            self.load().await?;
+            if !matches!(lock, Err(state::Error::Busy { .. })) {
+                let _lock = lock?;
+                return self.pull(SecretUse::None).await;
+            }
+            if self.record.config.as_ref().map(digest) == CachedVersions::load(&self.target.dir)?.config {
+                return Ok(());
+            }
+            clock::sleep(LOCK_RETRY_DELAY).await;
+        }
     }
 
     /// Updates the directory from the loaded record. The caller holds [`cache::lock_cache`].

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use infra::plan::{Plan, PlanStep, StepAction};
-use infra::provider::aws;
 use infra::resource::Kind;
 use infra::verify::snapshot::Snapshot;
 
@@ -57,8 +56,7 @@ impl<'a> DriftRepairer<'a> {
     /// # Errors
     /// AWS does not respond.
     pub(crate) async fn observe(&self, taken: String) -> Result<Snapshot, CommandError> {
-        let cluster = self.command.target.name.as_str();
-        aws::take_snapshot(&self.connected.cloud, cluster, &self.connected.desired, taken)
+        super::snapshot::take(self.command.target, &self.connected, taken)
             .await
             .map_err(|failure| failure::from_call(&failure, &self.command.target.network, self.stage()))
     }

@@ -2,11 +2,12 @@
 //!
 //! It only reads.
 
-use infra::provider::aws::{self, AwsClients};
+use infra::provider::CloudFailure;
+use infra::provider::aws::{self, AwsClients, StateBucketNames};
 use infra::verify::exposure::inventory::Inventory;
 use infra::verify::snapshot::{Snapshot, UnseenQuery};
 
-use crate::cluster::aws::account::connection::{self, AwsTarget};
+use crate::cluster::aws::account::connection::{self, AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::error::CommandError;
 use crate::session::Session;
@@ -17,8 +18,22 @@ use crate::session::Session;
 /// Credentials are missing, wrong or for another account (exit 15), or AWS does not respond.
 pub(crate) async fn snapshot(session: &Session, target: &AwsTarget, taken: String) -> Result<Snapshot, CommandError> {
     let connected = target.connect_without_binary(session).await?;
-    let snapshot = aws::take_snapshot(&connected.cloud, target.name.as_str(), &connected.desired, taken).await;
+    let snapshot = take(target, &connected, taken).await;
     snapshot.map_err(|failure| failure::from_call(&failure, &target.network, CommandStage::Untouched))
+}
+
+pub(super) async fn take(
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    taken: String,
+) -> Result<Snapshot, CloudFailure> {
+    let account = &connected.caller.account;
+    let state_buckets = StateBucketNames {
+        record: target.network.record_bucket(account),
+        terraform: target.network.state_bucket(account),
+    };
+    Box::pin(aws::take_snapshot(&connected.cloud, target.name.as_str(), &connected.desired, &state_buckets, taken))
+        .await
 }
 
 /// Reads every security group of a region. Also returns the denied queries, the account and region for the headline,

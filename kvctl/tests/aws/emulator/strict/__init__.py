@@ -5,7 +5,7 @@ import json
 from . import answers, balancers, consoles, groups, identities, lean, machines, network, parameters, requests, sessions, stand_ins
 from . import addresses, certificates, endpoints, failures, launches, sharing
 from . import buckets, objects
-from . import alerts, neighbours, propagation, volumes
+from . import alerts, managed, neighbours, propagation, volumes
 from .authorization import enforce
 from .core import STATE, install_service
 
@@ -30,6 +30,7 @@ def install() -> None:
     objects.install()
     alerts.install()
     volumes.install()
+    managed.install()
     for service, response in (
         ("acm", AWSCertificateManagerResponse),
         ("ec2", EC2Response),

@@ -270,3 +270,22 @@ fn every_name_that_matches_no_group_is_noted() {
     let notes = PullRequest { denied, ..PullRequest::adding(&network(), &[]) }.notes();
     assert!(notes.contains(": a, b, c, d;") && notes.ends_with(": shh, wbe"), "{notes}");
 }
+
+#[test]
+fn database_that_becomes_public_behind_another_stacks_group_is_unknown() {
+    let database = |kind: &str, is_public: bool| {
+        let own_groups = json!({"vpc_security_group_ids": ["sg-9"]});
+        let settings =
+            if kind.ends_with("cluster_instance") { json!({"cluster_identifier": "shop"}) } else { own_groups };
+        resource(&format!("{kind}.d"), with(json!({"id": "d", "publicly_accessible": is_public}), settings))
+    };
+
+    for kind in ["aws_db_instance", "aws_rds_cluster_instance", "aws_redshift_cluster"] {
+        for (before, after) in [None, Some(false), Some(true)].into_iter().flat_map(|old| [(old, false), (old, true)]) {
+            let existing = Vec::from_iter(before.map(|is_public| database(kind, is_public)));
+            let request = PullRequest::between(&existing, &[database(kind, after)]);
+            let expected = if after && before != Some(true) { Unknown } else { Pass };
+            assert_eq!((request.verdict(), request.notes()), (expected, String::new()), "{kind}: {before:?}, {after}");
+        }
+    }
+}
