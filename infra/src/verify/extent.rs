@@ -28,7 +28,7 @@ const MIN_ID_DIGITS: usize = 8;
 /// Lines of an [`Extent`], or of its entry in a baseline.
 pub(super) type Lines = BTreeSet<String>;
 
-/// What was observed behind a finding. It is empty if the fingerprint says everything.
+/// The packets and values that were observed behind a finding. It is empty if the fingerprint says everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Extent {
     packets: Lines,

@@ -175,7 +175,7 @@ pub struct Finding {
     /// The packets of an exposure finding. For an undetermined one they are the worst case, and so is its severity.
     #[serde(skip)]
     pub traffic: Option<Box<FindingTraffic>>,
-    /// What was observed, if that can get worse under the same fingerprint.
+    /// The observed values, if they can get worse under the same fingerprint.
     #[serde(skip)]
     pub extent: Extent,
     /// The starts of the fingerprints of findings that would explain this one. It is left out while one of them counts.

@@ -85,7 +85,7 @@ pub(super) async fn read_units(
 }
 
 /// Names the units of Terragrunt that have no plan among the `units` that were read from `path`. `notes` gets the reason
-/// if that cannot be told.
+/// if that cannot be determined.
 pub(super) fn missing_units(
     path: &Path,
     source_dir: Option<&Path>,

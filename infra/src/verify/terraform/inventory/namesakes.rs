@@ -1,7 +1,7 @@
 //! Decides which of the resources with one name another resource means.
 //!
 //! A name is unique only within a region and an account. Version 6 of the AWS provider gives each resource a `region`,
-//! and an existing one also has an ARN. Otherwise only the provider configurations tell resources apart. Where doubt
+//! and an existing one also has an ARN. Otherwise only the provider configurations distinguish resources. Where doubt
 //! remains, the caller gets every possibility, and so checks the worst case.
 
 use crate::verify::terraform::document::TerraformResource;

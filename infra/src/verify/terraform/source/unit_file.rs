@@ -5,7 +5,7 @@ use hcl_edit::structure::{Block, Body};
 
 use super::modules::parse_file;
 
-/// What a `terragrunt.hcl` says about itself. Nothing is known about one that cannot be parsed.
+/// The role of a `terragrunt.hcl`. Nothing is known about one that cannot be parsed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct UnitFile {
     /// Whether it may only hold settings for other files to include: it includes none, and has no fixed `source`.
