@@ -371,11 +371,10 @@ mod tests {
               --identity <FILE>     File with the age private key of that backup; may be repeated
               --start-empty         If the cluster has lost all its data, start it without any
               --accept-outage       Roll out node_settings with one or two replicas; in aws, also replace
-                                    instances all at once, and remove nodes even if the ring cannot be
-                                    changed
+                                    instances all at once
               --skip-preflight      Do not check permissions, quotas, zones and images first (aws)
               --accept-risk         Move data even to a node that is down or too small, and replace a volume
-                                    even if that may lose data
+                                    or remove a node even if that may lose data
               --timeout <DURATION>  Time limit for the whole command [default: 60s; on hosts 30m, in aws 45m
                                     for each stage, with Terraform 60m]
               --engine <ENGINE>     Tool that manages the AWS resources: sdk (kvctl itself) or terraform

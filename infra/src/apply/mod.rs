@@ -23,5 +23,5 @@ pub(crate) use limits::ApplyLimits;
 #[cfg(test)]
 pub(crate) use machine::{ApplyMachine, CloudOperation, OperationResult, StepCommand};
 pub use machine::{ApplyOutcome, StepFailure};
-pub use reason::BALANCERS_FORBIDDEN;
 pub use reason::StepFailureReason;
+pub use reason::{BALANCERS_FORBIDDEN, PENDING_VERIFICATION, PENDING_VERIFICATION_ADVICE};

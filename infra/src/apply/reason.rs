@@ -73,6 +73,10 @@ pub enum StepFailureReason {
 
 /// Part of the error with which AWS refuses a load balancer in many new accounts.
 pub const BALANCERS_FORBIDDEN: &str = "does not support creating load balancers";
+/// The error code with which EC2 holds back the first launch of a new account.
+pub const PENDING_VERIFICATION: &str = "PendingVerification";
+pub const PENDING_VERIFICATION_ADVICE: &str =
+    "AWS is validating this account for the region, which can take some hours; wait for its email";
 
 fn format_holders(holders: &[ResourceHolder], failure: &CloudFailure) -> String {
     let named: Vec<String> = holders.iter().map(|holder| format!("{} ({})", holder.what, holder.state)).collect();
@@ -141,6 +145,9 @@ impl StepFailureReason {
             }
             Self::Invalid { .. } => {
                 "correct cluster.yaml as the error describes; if the error is not about a setting, report a bug".into()
+            }
+            Self::GaveUp { failure, .. } if failure.code == PENDING_VERIFICATION => {
+                format!("{PENDING_VERIFICATION_ADVICE}, then run {command} again")
             }
             Self::Blocked { holders, .. } if holders.iter().any(|holder| !holder.ours) => {
                 format!("remove the resources outside this cluster that still use it, then run {command} again")

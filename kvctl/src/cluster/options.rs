@@ -152,6 +152,7 @@ pub(crate) enum TerraformStep {
         kvnode: Option<PathBuf>,
         plan: Option<PathBuf>,
         accept_outage: bool,
+        accept_risk: bool,
         skip_preflight: bool,
         timeout: Duration,
     },

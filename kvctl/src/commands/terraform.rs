@@ -111,9 +111,12 @@ pub struct TerraformApplyArgs {
     /// Path to the kvnode binary [default: next to kvctl, then in PATH]
     #[arg(long, value_name = "PATH")]
     pub kvnode: Option<PathBuf>,
-    /// Allow downtime while instances are replaced, and the permanent removal of nodes
+    /// Allow downtime while instances are replaced
     #[arg(long)]
     pub accept_outage: bool,
+    /// Move data even to a node that is down or too small, and remove nodes even if their data cannot be moved
+    #[arg(long)]
+    pub accept_risk: bool,
     /// Do not check quotas, zones and images first
     #[arg(long)]
     pub skip_preflight: bool,
@@ -172,9 +175,14 @@ pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -
             out: plan.out.clone(),
             skip_preflight: plan.skip_preflight,
         },
-        Command::Apply(TerraformApplyArgs { ref kvnode, ref plan, timeout, accept_outage, skip_preflight, .. }) => {
-            TerraformStep::Apply { kvnode: kvnode.clone(), plan: plan.clone(), timeout, accept_outage, skip_preflight }
-        }
+        Command::Apply(ref apply) => TerraformStep::Apply {
+            kvnode: apply.kvnode.clone(),
+            plan: apply.plan.clone(),
+            timeout: apply.timeout,
+            accept_outage: apply.accept_outage,
+            accept_risk: apply.accept_risk,
+            skip_preflight: apply.skip_preflight,
+        },
         Command::Destroy(TerraformDestroyArgs { delete_data, dry_run, timeout, .. }) => {
             TerraformStep::Destroy { delete_data, dry_run, timeout }
         }

@@ -169,7 +169,8 @@ pub(crate) fn delete_without_the_disk(cluster: &HostsCluster) {
     operator.succeeds(UP);
 
     host.run("systemctl stop kvnode && umount /var/lib/kvnode");
-    let down = operator.json("cluster down --delete-data --yes");
+    let down = operator.run("cluster down --delete-data --yes -o json");
+    let down: serde_json::Value = serde_json::from_str(&down.exits(14).stdout).expect("JSON");
     assert!(down["data_deleted"] == false && down["data_kept"][0]["path"] == "/var/lib/kvnode/data", "{down}");
     host.run("test -d /var/lib/kvnode && test $(stat -c %U /opt/platter/data/sled) = kvnode && ! test -e /etc/kvstore");
 }
@@ -187,8 +188,14 @@ fn plan_says_what_would_happen(cluster: &HostsCluster, operator: &CheckedOperato
     let dedicated = plan(&format!("{}{rule}\n", spec.replace("\nfirewall_scope", "\n# firewall_scope")));
     assert_contains_all(
         &dedicated,
-        &["closes TCP port 8443 (python3), TCP port 9100 (prometheus-node); to", "own-ports"],
+        &["close TCP port 8443 (python3), TCP port 9100 (prometheus-node); set", "own-ports"],
     );
+    let refused = operator.run("cluster up -f plan.yaml --kvnode kvnode --yes");
+    assert_contains_all(&refused.exits(13).stderr, &["would close TCP port 8443", "set firewall_scope"]);
+    cluster.host("a1").run("! test -e /usr/libexec/kvstore && ! test -e /etc/kvstore");
+
+    let whole_host = plan(&spec.replace("firewall_scope: \"own-ports\"", "firewall_scope: host"));
+    assert_contains_all(&whole_host, &["the firewall closes TCP port 8443"]);
     assert_contains_all(&plan(&format!("{spec}data_dir: /srv/disk/kvnode\n")), &["data in /srv/disk/kvnode"]);
     cluster.host("a1").run("! mountpoint /srv/disk");
 }

@@ -36,6 +36,7 @@ pub use ec2::discovery::discover_clusters;
 pub use ec2::existing_vpc::vpc_layout;
 pub use ec2::image::describe_image;
 pub use ec2::instance_health::{InstanceHealth, find_retired_instances, lacks_device, read_instance_health};
+pub use ec2::snapshot::list_data_snapshots;
 pub use iam::role::upgrade_role;
 pub use material::{CertificateMaterial, MAX_PEM_BYTES, MaterialError, MaterialSource, Secret, read_text};
 pub use preflight::{

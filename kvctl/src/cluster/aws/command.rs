@@ -214,9 +214,11 @@ pub(crate) async fn terraform_step(
             let options = UpOptions { kvnode, dry_run: true, skip_preflight, ..base };
             with_end_event(session, Box::pin(plan_or_apply(session, request, &options, out.as_deref()))).await
         }
-        TerraformStep::Apply { kvnode, plan, timeout, accept_outage, skip_preflight } => {
+        TerraformStep::Apply { kvnode, plan, timeout, accept_outage, accept_risk, skip_preflight } => {
+            let mut session = session.clone();
+            session.accepts_risk = accept_risk;
             let options = UpOptions { kvnode, plan, timeout: Some(timeout), accept_outage, skip_preflight, ..base };
-            up(session, request, &options).await
+            up(&session, request, &options).await
         }
         TerraformStep::Destroy { delete_data, dry_run, timeout } => {
             down(session, request, &DownOptions { delete_data, dry_run, timeout: Some(timeout), ..options.as_down() })

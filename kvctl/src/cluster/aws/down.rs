@@ -2,8 +2,9 @@
 //!
 //! [`take_down`] holds the order of operations: list, ask, delete, check that nothing is left. Only resources with the
 //! cluster's tag, or inside such a resource, are deleted. Volumes are kept without `--delete-data`. A bucket with
-//! backups, and a volume that may be a copy, are always kept. A second call resumes.
+//! backups, snapshots, and a volume that may be a copy, are always kept. A second call resumes.
 
+use infra::resource::Kind;
 use kvnode_runtime::clock;
 
 use super::account::failure::{self, CommandStage};
@@ -15,6 +16,7 @@ use super::engine::terraform::down::TerraformRemoval;
 use super::resources::apply::apply_plan;
 use super::resources::kept_bucket;
 use super::resources::remains::{self, Remains};
+use super::resources::snapshots::LeftSnapshots;
 use super::state::AwsCommand;
 use crate::cluster::options::DownOptions;
 use crate::cluster::unfinished::RepairRecord;
@@ -56,9 +58,12 @@ async fn take_down(
 
     let removal = Box::pin(ClusterRemoval::plan(target, connected, delete_data, CommandStage::Untouched)).await?;
     let proposal = Box::pin(engine.propose(&removal)).await?;
+    let volumes: Vec<String> = removal.observed.of(Kind::Volume).map(|volume| volume.id.clone()).collect();
+    let find_snapshots = || LeftSnapshots::find(target, connected, &volumes);
     // A dry run shows even a blocked plan.
     if dry_run {
-        proposal.print_plan(session, &find_remains(command, &removal, &proposal, delete_data).await)?;
+        let snapshots = find_snapshots().await;
+        proposal.print_plan(session, &find_remains(command, &removal, &proposal, snapshots, delete_data).await)?;
     }
     failure::refuse_blocked(&removal.plan, connected.engine, CommandStage::Untouched)?;
     if dry_run {
@@ -88,6 +93,7 @@ async fn take_down(
     let Deletion { deleted, kept } = result?;
 
     Box::pin(delete_stored_files(command, &engine, &proposal, &kept, delete_data)).await?;
+    let snapshots = find_snapshots().await;
     let calls = connected.cloud.clients().log().count();
     // The engine holds the lock of the cluster's directory, which `delete_state` takes itself.
     drop(engine);
@@ -95,10 +101,10 @@ async fn take_down(
         Box::pin(transaction.delete_state()).await?;
     }
 
-    let remains = find_remains(command, &kept, &proposal, delete_data).await;
+    let remains = find_remains(command, &kept, &proposal, snapshots, delete_data).await;
     let seconds = clock::monotonic_now().duration_since(began).as_secs_f64();
     // A volume that is left holds the cluster's data, whether it is a copy or the original.
-    let data_deleted = delete_data && kept.unproven_volumes.is_empty();
+    let data_deleted = delete_data && kept.unproven_volumes.is_empty() && remains.snapshots.is_certainly_empty();
     let summary = DownSummary { target, kept, deleted, remains, data_deleted, calls, seconds };
     proposal.print_report(session, summary)?;
     Ok(Exit::Ok)
@@ -166,11 +172,13 @@ async fn find_remains(
     command: AwsCommand<'_>,
     removal: &ClusterRemoval,
     proposal: &impl RemovalProposal,
+    snapshots: LeftSnapshots,
     delete_data: bool,
 ) -> Remains {
     let keeps_bucket = !removal.kept_buckets.is_empty();
     let mut remains = Remains::find(command.transaction, &removal.observed, delete_data, keeps_bucket).await;
     remains.state_buckets.extend(proposal.state_bucket());
     remains.left_volumes.clone_from(&removal.unproven_volumes);
+    remains.snapshots = snapshots;
     remains
 }

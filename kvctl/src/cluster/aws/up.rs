@@ -88,12 +88,13 @@ async fn bring_up(command: AwsCommand<'_>, engine: &impl Engine, options: &UpOpt
     let apply_and_finish = async {
         job_change.stop_disabled(command, connected).await;
         cure_unready(rollout, &boots).await?;
-        let remaining = apply_change(command, engine, &pending, &plan, &boots).await?;
+        let (remaining, stages) = apply_change(command, engine, &pending, &plan, &boots).await?;
         volumes::record(target, &remaining)?;
 
         let summary = Box::pin(finish(command, engine, rollout, &boots, began, DURING_UP)).await?;
         Box::pin(engine.apply_postponed(&remaining)).await?;
-        engine.report(&summary, Some(&plan), &remaining)
+        let exit = engine.report(&summary, Some(&plan), &remaining)?;
+        Ok(if stages == StagesOutcome::DeletionsPending { Exit::Partial } else { exit })
     };
     warn_of_cost_on_failure(command, connected, apply_and_finish.await).await
 }
@@ -106,14 +107,15 @@ async fn cure_unready(rollout: &AwsSettingsRollout<'_>, boots: &BootMonitor<'_>)
     Ok(())
 }
 
-/// Retries failed boots, applies the stages of the node change, and then `plan`. Returns what remains to be changed.
+/// Retries failed boots, applies the stages of the node change, and then `plan`. Returns what remains to be changed,
+/// and how the stages ended.
 async fn apply_change<E: Engine>(
     command: AwsCommand<'_>,
     engine: &E,
     pending: &PendingChange<'_>,
     plan: &E::Confirmed,
     boots: &BootMonitor<'_>,
-) -> Result<Plan, CommandError> {
+) -> Result<(Plan, StagesOutcome), CommandError> {
     boots.retry_failed(&pending.resources.observed, &pending.failed_boots).await?;
     let stages = Box::pin(pending.nodes.apply_stages(command, engine, boots)).await?;
     let remaining = Box::pin(engine.apply(plan, stages, boots)).await?;
@@ -122,7 +124,7 @@ async fn apply_change<E: Engine>(
     if stages != StagesOutcome::DeletionsPending {
         pending.nodes.end()?;
     }
-    Ok(remaining)
+    Ok((remaining, stages))
 }
 
 /// Takes the lock and records the pending change before it begins, so that another machine can resume it.

@@ -56,6 +56,8 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, options: &DownO
     }
     fail_or_warn_if_absent(session, &absent, options, &data_kept)?;
 
+    // The operator has given up the data of skipped hosts, so that is no failure.
+    let has_failed_deletions = !data_kept.is_empty();
     if options.delete_data {
         data_kept.extend(data_of_skipped_hosts(target, &hosts));
         target.dir.remove(&lock)?;
@@ -65,7 +67,8 @@ pub(super) async fn run(session: &Session, target: &HostsTarget, options: &DownO
 
     let data_deleted = options.delete_data && data_kept.is_empty();
     let report = DownReport { cluster: cluster.to_string(), stopped, killed: Vec::new(), data_deleted, data_kept };
-    print_report(session, &report)
+    let exit = print_report(session, &report)?;
+    Ok(if has_failed_deletions { Exit::Partial } else { exit })
 }
 
 /// A store that was moved without a change of `data_dir` cannot be found.

@@ -77,14 +77,13 @@ pub struct UpArgs {
     /// If the cluster has lost all its data, start it without any
     #[arg(long, conflicts_with = "restore_from")]
     start_empty: bool,
-    /// Roll out node_settings with one or two replicas; in aws, also replace instances all at once, and remove nodes even
-    /// if the ring cannot be changed
+    /// Roll out node_settings with one or two replicas; in aws, also replace instances all at once
     #[arg(long)]
     pub accept_outage: bool,
     /// Do not check permissions, quotas, zones and images first (aws)
     #[arg(long)]
     pub skip_preflight: bool,
-    /// Move data even to a node that is down or too small, and replace a volume even if that may lose data
+    /// Move data even to a node that is down or too small, and replace a volume or remove a node even if that may lose data
     #[arg(long)]
     pub accept_risk: bool,
     /// Time limit for the whole command [default: 60s; on hosts 30m, in aws 45m for each stage, with Terraform 60m]

@@ -6,7 +6,7 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
-use infra::hosts::{Host, Hosts};
+use infra::hosts::{FirewallScope, Host, Hosts};
 
 use super::data::{self, with_data_script};
 use super::ssh::{Error, RemoteCommand, Ssh};
@@ -92,7 +92,7 @@ fn script_arguments(hosts: &Hosts, host: &Host) -> [String; 10] {
         format!("udp={}", node.gossip.port()),
         own_volume,
         data_dir,
-        format!("scope={}", setup.firewall_scope.unwrap_or_default().word()),
+        format!("scope={}", setup.firewall_scope.map(FirewallScope::word).unwrap_or_default()),
         format!("open={}", extra_open_ports.join(" ")),
     ]
 }

@@ -66,7 +66,7 @@ pub(crate) fn leave_dead_zone(cluster: &RunningAwsCluster<'_>) {
     client.configure(&json!({ "quota_addresses": 3 }));
     assert_prints(&cluster.kvctl(UP, 13), "--skip-preflight");
     client.configure(&json!({ "quota_addresses": 4 }));
-    assert_prints(&cluster.kvctl(UP, 0), "not all resources could be deleted");
+    assert_prints(&cluster.kvctl(UP, 14), "not all resources could be deleted");
     assert_eq!(cluster.ring(), "a1 b1 d1");
     assert!(!client.cluster_balancer().body.contains("us-east-1c"));
     client.configure(&json!({ "dead_zones": [] }));
@@ -119,9 +119,9 @@ fn repairs_work_while_a_dead_zone_keeps_its_instance() {
     let [b1, c1] = ["node-b1", "node-c1"].map(|name| resource_id(&cluster, name));
     bed.client().configure(&json!({ "dead_zones": ["us-east-1c"], "hung_instances": [c1] }));
     cluster.write_spec(OTHER_ZONE);
-    assert_prints(&cluster.kvctl(UP, 0), "not all resources could be deleted");
+    assert_prints(&cluster.kvctl(UP, 14), "not all resources could be deleted");
     bed.client().configure(&json!({ "hung_instances": [b1, c1] }));
-    cluster.kvctl(&format!("{UP} --replace-instance b1"), 0);
+    cluster.kvctl(&format!("{UP} --replace-instance b1"), 14);
     assert_ne!(resource_id(&cluster, "node-b1"), b1);
     assert!(
         bed.proxy.changes().iter().all(|call| !["CreateNatGateway", "CreateSubnet"].contains(&call.action.as_str())),

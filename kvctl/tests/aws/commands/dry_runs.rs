@@ -53,7 +53,7 @@ fn dry_runs_match_real_requests_under_deny_policy() {
     let flow_log = bed.client().ec2("DescribeFlowLogs", &[]).value("flowLogId");
     bed.client().ec2("DeleteFlowLogs", &[("FlowLogId.1", &flow_log)]).xml();
     write_spec(&bed, "zones: [us-east-1a, us-east-1b, us-east-1d]\ninstance_type: m6i.xlarge\ntags: {Team: storage}\n");
-    bed.kvctl_with(&format!("{UP_FILE} --accept-outage"), Vec::new(), 0).exits(0);
+    bed.kvctl_with(&format!("{UP_FILE} --accept-outage --accept-risk"), Vec::new(), 0).exits(0);
     let dry_run_actions = assert_dry_runs_match(&bed);
     for action in ["CreateFlowLogs", "CreateTags", "DeleteSubnet", "RunInstances", "TerminateInstances"] {
         assert!(dry_run_actions.contains(action), "{action} is not in {dry_run_actions:?}");

@@ -122,3 +122,20 @@ fn shared_vpc_uses_no_quota_and_does_not_show_the_accounts_setting() {
         assert!(run.exits(10).stdout.contains(text), "{run}");
     }
 }
+
+#[test]
+fn first_launch_waits_for_the_validation_of_the_account() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, "zones: [us-east-1a]\nreplicas: 1\naccept_zone_outage: true\n");
+
+    bed.client().configure(&json!({ "unverified_launches": 10_000 }));
+    let run = bed.kvctl(UP);
+    let advice = &run.exits(14).stderr;
+    assert!(
+        advice.contains("wait for its email") && advice.contains("running  1 ") && !advice.contains("bug"),
+        "{run}"
+    );
+
+    bed.client().configure(&json!({ "unverified_launches": 3 }));
+    bed.kvctl(UP).exits(0);
+}

@@ -32,6 +32,20 @@ fn change_with_outage(bed: &AwsTestBed) -> Vec<String> {
     plan_and_apply(bed, &format!("{UP} --accept-outage"))
 }
 
+/// Like `change`, but first checks that `up` changes nothing unless both the outage and the loss of data are accepted.
+fn remove_nodes_without_the_ring(bed: &AwsTestBed) -> Vec<String> {
+    for (flags, reason) in [
+        ("", "data cannot be moved off d1"),
+        ("--accept-outage", "data cannot be moved off d1"),
+        ("--accept-risk", "the cluster would stop serving"),
+    ] {
+        let run = bed.kvctl_with(&format!("{UP} {flags}"), Vec::new(), 0);
+        assert!(run.exits(13).stderr.contains(reason) && run.stderr.contains("session-manager-plugin"), "{run}");
+        assert_eq!(bed.proxy.changes().len(), 0, "{run}");
+    }
+    plan_and_apply(bed, &format!("{UP} --accept-outage --accept-risk"))
+}
+
 fn plan_and_apply(bed: &AwsTestBed, up: &str) -> Vec<String> {
     let before = bed.inventory();
     let plan = bed.kvctl(PLAN);
@@ -68,7 +82,7 @@ fn adding_and_removing_a_zone_leaves_other_zones_unchanged() {
     assert_eq!(elsewhere, [""; 0], "{planned:#?}");
     assert_eq!(deleted_since(&three, &bed), BTreeSet::new());
     write_spec(&bed, &["a", "b", "c"], "");
-    let planned = change_with_outage(&bed);
+    let planned = remove_nodes_without_the_ring(&bed);
     let unexpected: Vec<&String> =
         planned.iter().filter(|step| !step.starts_with("delete ") && !updates_shared_resource(step)).collect();
     assert_eq!(unexpected, [""; 0], "{planned:#?}");

@@ -1,5 +1,7 @@
 //! What others do to a running cluster: they restore snapshots, attach policies, add endpoints and deregister images.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use testkit::run::KvctlRun;
 
@@ -200,4 +202,39 @@ fn foreign_endpoint_keeps_only_free_resources() {
     assert!(run.exits(12).stderr.contains("running  nothing that is billed"), "{run}");
     let after = bed.inventory();
     assert_eq!(["nat", "eip", "instance", "subnet"].map(|kind| after.of_kind(kind).len()), [0, 0, 0, 1], "{run}");
+}
+
+#[test]
+fn down_names_the_snapshots_that_it_leaves() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let client = bed.client();
+    write_spec(&bed, ONE_NODE);
+    bed.kvctl(UP).exits(0);
+    let snapshot = |volume: &str| client.ec2("CreateSnapshot", &[("VolumeId", volume)]).value("snapshotId");
+    let other_volume =
+        client.ec2("CreateVolume", &[("AvailabilityZone", "us-east-1a"), ("Size", "1")]).value("volumeId");
+    let [untagged, tagged, unrelated] = [&attached_volume(client), &other_volume, &other_volume].map(|id| snapshot(id));
+    client
+        .ec2(
+            "CreateTags",
+            &[("ResourceId.1", &tagged), ("Tag.1.Key", "kvstore:cluster"), ("Tag.1.Value", "kvstore-dev")],
+        )
+        .xml();
+
+    let down = "cluster down -f cluster.yaml --yes --delete-data";
+    let dry_run = bed.kvctl(&format!("{down} --dry-run"));
+    let command = format!("aws ec2 delete-snapshot --region us-east-1 --snapshot-id {untagged}");
+    assert!(dry_run.exits(10).stdout.contains(&command) && !dry_run.stdout.contains(&unrelated), "{dry_run}");
+
+    let left_and_deleted = |rules| {
+        let run = bed.kvctl_with(&format!("{down} -o json"), rules, 0);
+        let report: Value = serde_json::from_str(&run.exits(0).stdout).expect("a document");
+        (report["remains"]["snapshots"].clone(), report["data_deleted"] == true)
+    };
+    assert_eq!(left_and_deleted(Vec::new()), (json!(BTreeSet::from([&untagged, &tagged])), false));
+
+    [&untagged, &tagged].iter().for_each(|id| drop(client.ec2("DeleteSnapshot", &[("SnapshotId", id)]).xml()));
+    assert_eq!(left_and_deleted(Vec::new()), (Value::Null, true));
+    let denied = vec![reject_rule("DescribeSnapshots", 403, "UnauthorizedOperation", "You may not.")];
+    assert_eq!(left_and_deleted(denied), (Value::Null, false));
 }

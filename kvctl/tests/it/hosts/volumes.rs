@@ -49,7 +49,7 @@ fn unmounted_volume_is_neither_lost_nor_deleted() {
     let refused = hosts.exits(13, "cluster up");
     assert!(refused.contains("at /var/lib/kvnode on a1\n") && !refused.contains("--start-empty"), "{refused}");
 
-    let down = hosts.json(0, "cluster down --delete-data --yes");
+    let down = hosts.json(14, "cluster down --delete-data --yes");
     let kept = json!({"node": "a1", "host": "127.0.1.1", "path": "/var/lib/kvnode/data", "reason": "its volume is not mounted"});
     assert_eq!((&down["data_deleted"], &down["data_kept"]), (&json!(false), &json!([kept])));
 }

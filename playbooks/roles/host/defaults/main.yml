@@ -13,7 +13,7 @@ kvstore_host_arguments:
   - dialed={{ ansible_host | default(inventory_hostname) }}
   - tcp={{ kvstore_api_port | default(8080) }} {{ kvstore_peer_port | default(7946) }}
   - udp={{ kvstore_gossip_port | default(7947) }}
-  - scope={{ kvstore_firewall_scope | default('host') }}
+  - scope={{ kvstore_firewall_scope | default('') }}
   - open={% for rule in kvstore_host_given_rules + kvstore_host_more_rules %}{{ rule.protocol }}/{{ rule.port }} {% endfor %}
 kvstore_host_data_arguments:
   - own_volume={{ kvstore_own_volume | bool | lower if kvstore_own_volume is defined else '' }}

@@ -2,7 +2,7 @@
 # Checks that a host can be set up, and reports how. It runs as root and changes nothing. The playbooks and kvctl both run it.
 #
 # Arguments are key=value: address, listen, dialed (the name that ssh was given), tcp and udp (ports), scope (of the
-# firewall), open (further ports that it opens, as tcp/443 or udp/5000-5010), and wants (any of node, firewall, exporter,
+# firewall; empty if unset), open (further ports that it opens, as tcp/443 or udp/5000-5010), and wants (any of node, firewall, exporter,
 # prometheus). Without an address the host is not a node. data.sh checks the data directory and its volume.
 #
 # The output is key=value too. A `problem` stops the setup; a `warning` does not. `installed` names what the playbooks
@@ -210,9 +210,15 @@ check_closed_ports() {
             process = split($0, quoted, "\"") > 2 ? " (" quoted[2] ")" : ""
             if (!seen[$1 port]++) print toupper($1) " port " port process
         }' | sort -k 1,1 -k 3,3n | paste -s -d , | sed 's/,/, /g')
-    [ -z "$closed" ] ||
+    [ -n "$closed" ] || return 0
+    # A host that already has our firewall loses nothing more.
+    if [ -z "$scope" ] && [ "$(property kvstore-firewall.service LoadState)" != loaded ]; then
+        say problem "the firewall would close $closed; set firewall_scope to own-ports to guard only kvstore's ports," \
+            "or to host to close them (in an inventory, the name starts with kvstore_)"
+    else
         say warning "the firewall closes $closed; to guard only kvstore's ports, set firewall_scope to own-ports, or list" \
             "the services in firewall_more_rules (in an inventory, both names start with kvstore_)"
+    fi
 }
 
 # A packet must pass every table, so an accept in ours does not override these.

@@ -7,6 +7,7 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 
+use crate::apply::PENDING_VERIFICATION;
 use crate::provider::{CloudFailure, FailureClass};
 
 /// The side effect of a call, which determines whether it can be retried after a lost response.
@@ -136,6 +137,8 @@ fn classify_by_message(code: &str, message: &str) -> Option<FailureClass> {
         "InvalidParameterValue" if message.contains("has no associated IAM Roles") => Some(FailureClass::NotYet),
         // SNS still holds the tags of a topic of this name that was just deleted, or is changing them.
         "StaleTag" | "ConcurrentAccess" => Some(FailureClass::NotYet),
+        // AWS validates a new account at its first launch in a region, which usually takes minutes.
+        PENDING_VERIFICATION => Some(FailureClass::NotYet),
         // A new flow log role has not propagated yet.
         "InvalidParameter" if message.contains("Unable to assume") => Some(FailureClass::NotYet),
         // The load balancer service does not see a newly attached internet gateway yet.

@@ -30,6 +30,7 @@ pub(super) mod route_table;
 pub(super) mod route_table_association;
 pub(super) mod security_group;
 pub(super) mod security_group_rule;
+pub(super) mod snapshot;
 pub(super) mod subnet;
 pub(super) mod tagged;
 pub(super) mod tags;

@@ -51,7 +51,7 @@ fn target(instance: &str, port: i32) -> TargetDescription {
 /// Makes [`read_target_health`] read every target of the group.
 const ALL_TARGETS: Option<Vec<TargetDescription>> = None;
 
-/// Returns the health of `targets`, or of all the group's targets for `None`. Empty if the group does not exist.
+/// Returns the health of `targets`, or of all the group's targets for `None`. Empty if the group or a target is gone.
 async fn read_target_health(
     clients: &AwsClients,
     group: &str,
@@ -60,7 +60,7 @@ async fn read_target_health(
     let call = || clients.elb.describe_target_health().target_group_arn(group).set_targets(targets.clone()).send();
     let response =
         clients.read(DESCRIBE, call).await.map(|response| response.target_health_descriptions.unwrap_or_default());
-    empty_if_not_found(response)
+    empty_if_not_found(response.map_err(|failure| reclassify_invalid_target(failure, FailureClass::Gone)))
 }
 
 /// Returns the registration id and ELB health state of each target in a group.
@@ -146,7 +146,7 @@ pub(crate) async fn create(
     Ok(format_id(group, instance, spec.port.into()))
 }
 
-/// Reclassifies `InvalidTarget`, which means "not yet visible" when registering and "gone" when deregistering.
+/// Reclassifies `InvalidTarget`, which means "not yet visible" when registering and otherwise "gone".
 fn reclassify_invalid_target(failure: CloudFailure, class: FailureClass) -> CloudFailure {
     if failure.code == "InvalidTarget" { CloudFailure { class, ..failure } } else { failure }
 }

@@ -22,6 +22,7 @@ use infra::topology::NodeName;
 
 use self::repair::RepairPlanner;
 use super::account::connection::{AwsConnection, AwsTarget};
+use super::account::markers::load_unfinished;
 use super::account::{failure, volumes};
 use super::nodes::maintenance::{MaintenanceReport, join_names};
 use super::nodes::replace;
@@ -62,6 +63,8 @@ pub(crate) struct NodeChange<'a> {
     refreshed: Vec<String>,
     /// The preview shown before the change.
     preview: NodeChangePreview,
+    /// The advice of the failed query that prevents stages, such as to install the Session Manager plugin.
+    obstacle_hints: Vec<String>,
 }
 
 impl<'a> NodeChange<'a> {
@@ -100,7 +103,8 @@ impl<'a> NodeChange<'a> {
         let needs_roll = !preview.replace.is_empty() || replace::nodes_in_progress(&target.dir)?.is_some();
         let refreshed =
             transition.origin.images.keys().filter(|id| !earlier_images.contains_key(*id)).cloned().collect();
-        let mut change = Self { session, target, transition, existing, needs_roll, refreshed, preview };
+        let mut change =
+            Self { session, target, transition, existing, needs_roll, refreshed, preview, obstacle_hints: Vec::new() };
 
         change.preview_ring(observed).await;
         if change.is_pending() {
@@ -126,7 +130,10 @@ impl<'a> NodeChange<'a> {
         let forecast = Box::pin(ring::preview(self.session, self.target, &self.transition)).await;
         match forecast {
             Ok(forecast) => self.preview.ring = forecast.filter(|forecast| !forecast.is_empty()),
-            Err(error) if self.changes_ring() => self.preview.obstacle = Some(error.message().to_owned()),
+            Err(error) if self.changes_ring() => {
+                self.preview.obstacle = Some(error.message().to_owned());
+                self.obstacle_hints = error.hints().to_vec();
+            }
             // The ring was only suspected to differ, so a failed query must not block `up`.
             Err(_) => {}
         }
@@ -166,7 +173,8 @@ impl<'a> NodeChange<'a> {
     /// which was chosen.
     ///
     /// # Errors
-    /// The change cannot be staged and `--accept-outage` is missing (exit 13). Nothing was changed.
+    /// The change cannot be staged and `--accept-outage` is missing, or it drops replicas and `--accept-risk` is
+    /// missing (exit 13). Nothing was changed.
     pub(super) async fn choose_strategy(
         &mut self,
         plan: &Plan,
@@ -181,6 +189,7 @@ impl<'a> NodeChange<'a> {
             self.preview.obstacle = Some("a saved plan cannot be applied in stages; omit --plan".to_owned());
         }
         self.check_repairs(accept_outage)?;
+        self.refuse_dropped_replicas()?;
 
         // `--accept-outage` normally replaces all instances at once. During a repair it covers only the broken ones, so
         // the healthy ones are still rolled.
@@ -218,9 +227,29 @@ impl<'a> NodeChange<'a> {
         };
 
         match &self.preview.obstacle {
-            Some(why) => Err(refusal.hint(format!("it cannot be done in stages: {why}"))),
+            Some(why) => Err(self.with_obstacle_hints(refusal.hint(format!("it cannot be done in stages: {why}")))),
             None => Err(refusal),
         }
+    }
+
+    /// Fails if nodes would be deleted while they are in the ring, unless the operator accepts the loss.
+    fn refuse_dropped_replicas(&self) -> Result<(), CommandError> {
+        let NodeTransition { leaving, origin, .. } = &self.transition;
+        let in_ring: Vec<NodeName> =
+            leaving.iter().filter(|node| !origin.retired.contains(node.as_str())).cloned().collect();
+        let Some(why) = self.preview.obstacle.as_ref().filter(|_| !in_ring.is_empty()) else { return Ok(()) };
+        if self.session.accepts_risk || load_unfinished(&self.target.dir).is_first_start {
+            return Ok(());
+        }
+
+        let message = format!("the data cannot be moved off {}: {why}", join_names(&in_ring));
+        Err(self
+            .with_obstacle_hints(CommandError::new(Exit::Refused, message))
+            .hint("nothing was changed; to lose the replicas on those nodes, add --accept-outage --accept-risk"))
+    }
+
+    fn with_obstacle_hints(&self, error: CommandError) -> CommandError {
+        self.obstacle_hints.iter().fold(error, CommandError::hint)
     }
 
     /// Fails if volumes are to be replaced while an obstacle prevents stages, or if discarding instances risks an

@@ -65,7 +65,11 @@ impl fmt::Display for NodeChangePreview {
         let mut line = |label: &str, text: String| writeln!(f, "{label:<9}{}", text.replace('\n', "\n         "));
         if let Some(why_no_stages) = &self.obstacle {
             let text = format!("the change is applied all at once, and the ring is not changed: {why_no_stages}");
-            return line("at once", text);
+            line("at once", text)?;
+            if !self.retire.is_empty() {
+                line("loss", format!("the replicas on {} are not moved; requires --accept-risk", names(&self.retire)))?;
+            }
+            return Ok(());
         }
 
         let DiscardedResources { instances, volumes, outage, .. } = &self.discard;

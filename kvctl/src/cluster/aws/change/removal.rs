@@ -47,7 +47,7 @@ impl NodeChange<'_> {
         self.discard(command, &discarded.instances, &discarded.volumes, timeout, &resume).await
     }
 
-    /// Applies the stage that deletes the retired nodes, which have left the ring. Failed deletions are only a warning.
+    /// Applies the stage that deletes the retired nodes, which have left the ring. Failed deletions stop nothing.
     pub(super) async fn apply_removal_stage(
         &self,
         command: AwsCommand<'_>,

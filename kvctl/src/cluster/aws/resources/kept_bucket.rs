@@ -57,8 +57,11 @@ pub(crate) async fn delete_managed_contents(
 
 /// The lines about a kept bucket in the report of `down`.
 pub(crate) fn render_report(bucket: &str) -> String {
+    // `aws s3 rb --force` cannot delete old versions, and one request deletes at most 1000.
+    let versions = "'{Objects: [Versions, DeleteMarkers][][].{Key: Key, VersionId: VersionId} | [:1000]}'";
     format!(
-        "\n  kept      bucket {bucket}, which holds backups or other objects\
-         \n            to remove it, empty it in S3, including old versions, and delete it there"
+        "\n  kept      bucket {bucket}, which holds backups or other objects; to delete it, repeat until it is gone:\
+         \n            aws s3api delete-objects --bucket {bucket} --delete \"$(aws s3api list-object-versions \
+         --bucket {bucket} --output json --query {versions})\"; aws s3api delete-bucket --bucket {bucket}"
     )
 }

@@ -18,3 +18,4 @@ mod progress_tests;
 pub(super) mod remains;
 pub(super) mod review;
 pub(super) mod short_plan;
+pub(super) mod snapshots;

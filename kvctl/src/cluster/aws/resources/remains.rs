@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::observe;
 use super::progress::pluralize_kind;
+use super::snapshots::LeftSnapshots;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::DURING_UP;
 use crate::cluster::aws::account::markers::load_unfinished;
@@ -32,6 +33,8 @@ pub(crate) struct Remains {
     /// The volumes that stay even with `--delete-data`. They count in neither `volume_gib` nor the cost.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) left_volumes: Vec<UnprovenVolume>,
+    #[serde(flatten)]
+    pub(crate) snapshots: LeftSnapshots,
     volume_gib: u32,
     /// USD a month, without the contents of buckets.
     monthly_cost: f64,
@@ -57,7 +60,7 @@ impl Remains {
         let secret_count = u32::try_from(secrets.len()).unwrap_or(u32::MAX);
         let monthly_cost = pricing::monthly_cost_of_kept(volume_gib, secret_count);
         let state_buckets = Vec::from_iter(bucket);
-        Self { state_buckets, secrets, left_volumes: Vec::new(), volume_gib, monthly_cost, keeps_other_bucket }
+        Self { state_buckets, secrets, volume_gib, monthly_cost, keeps_other_bucket, ..Self::default() }
     }
 
     /// Returns the lines for people, each preceded by a line break.
@@ -65,7 +68,7 @@ impl Remains {
         let Self { volume_gib, monthly_cost, .. } = self;
         let buckets = self.state_buckets.iter().map(|name| format!("\n  state     bucket {name} stays"));
         let secrets = self.secrets.iter().map(|name| format!("\n  state     secret {name} stays"));
-        let mut text = self.render_left_volumes();
+        let mut text = self.render_left_volumes() + &self.snapshots.render();
         text.extend(buckets.chain(secrets));
 
         let mut costs = Vec::new();

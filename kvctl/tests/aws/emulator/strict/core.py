@@ -59,6 +59,8 @@ DEFAULTS = {
     "quota_processors": 64,
     # Whether the account is on the free plan, which launches only a few instance types.
     "free_plan": False,
+    # The number of launches that AWS still refuses, because it is validating a new account.
+    "unverified_launches": 0,
     # Whether AWS forbids the account to create load balancers.
     "balancers_forbidden": False,
     # The organisation's rules; see `organisation`. The exclusions are ids of VPCs and subnets.

@@ -73,6 +73,16 @@ def halt_hung_instances(_call: Call) -> None:
             STATE.machines.pop(instance).halt()
 
 
+@guard("elasticloadbalancing", "DescribeTargetHealth")
+def gone_target_is_invalid(call: Call) -> None:
+    """A target that is not registered is only `unused` while its instance runs."""
+    group = call.elb.target_groups.get(call.get("TargetGroupArn"))
+    for target in call.get("Targets", []) if group and group.target_type == "instance" else []:
+        instance = call.ec2.get_instance_by_id(target["Id"])
+        if target["Id"] not in group.targets and (instance is None or instance.state != "running"):
+            call.refuse("InvalidTarget", f"The following targets are not valid instances: '{target['Id']}'")
+
+
 @after("ec2", "DescribeInstanceStatus")
 def report_health(_call: Call, result: ActionResult) -> ActionResult:
     return ActionResult({"InstanceStatuses": [_status(one.id) for one in result_of(result)["InstanceStatuses"]]})

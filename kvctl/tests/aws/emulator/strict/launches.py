@@ -63,6 +63,13 @@ def within_account_limits(call: Call) -> None:
         call.refuse("VcpuLimitExceeded", f"The request exceeds the vCPU limit of {STATE.settings.quota_processors}.")
 
 
+@guard("ec2", "RunInstances")
+def account_is_verified(call: Call) -> None:
+    if STATE.settings.unverified_launches and call.parameters().get("DryRun") != "true":
+        STATE.settings.update({"unverified_launches": STATE.settings.unverified_launches - 1})
+        call.refuse("PendingVerification", "Your request for accessing resources in this region is being validated.")
+
+
 @guard("elasticloadbalancing", "CreateLoadBalancer")
 def balancers_are_allowed(call: Call) -> None:
     if STATE.settings.balancers_forbidden:

@@ -2,7 +2,7 @@
 //!
 //! Each has Terraform's own message, an exit code and the next command.
 
-use infra::apply::BALANCERS_FORBIDDEN;
+use infra::apply::{BALANCERS_FORBIDDEN, PENDING_VERIFICATION, PENDING_VERIFICATION_ADVICE};
 use infra::network::Network;
 use infra::provider::aws::StateBucketError;
 use infra::terraform::{Diagnostic, LockInfo};
@@ -66,6 +66,9 @@ pub(crate) fn from_terraform(error: &Error, command: &'static str) -> CommandErr
             let mut error = CommandError::new(exit, render_failure(error, diagnostics, output));
             if error.message().contains(BALANCERS_FORBIDDEN) {
                 error = error.hint("ask AWS Support to allow load balancers in this account");
+            }
+            if error.message().contains(PENDING_VERIFICATION) {
+                error = error.hint(PENDING_VERIFICATION_ADVICE);
             }
             let error = error.hint(resume_hint(*has_changes, command));
             if log.as_os_str().is_empty() {
