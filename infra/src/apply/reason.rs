@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::decision::OperationKind;
-use crate::provider::{CloudFailure, FailureClass, ResourceHolder};
+use crate::provider::{CloudFailure, FailureClass, PENDING_VERIFICATION, ResourceHolder};
 
 /// The reason that a step failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -73,8 +73,7 @@ pub enum StepFailureReason {
 
 /// Part of the error with which AWS refuses a load balancer in many new accounts.
 pub const BALANCERS_FORBIDDEN: &str = "does not support creating load balancers";
-/// The error code with which EC2 holds back the first launch of a new account.
-pub const PENDING_VERIFICATION: &str = "PendingVerification";
+/// The advice for [`PENDING_VERIFICATION`].
 pub const PENDING_VERIFICATION_ADVICE: &str =
     "AWS is validating this account for the region, which can take some hours; wait for its email";
 

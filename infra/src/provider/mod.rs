@@ -51,6 +51,9 @@ pub enum FailureClass {
     Invalid,
 }
 
+/// The error code with which EC2 holds back the first launch of a new account.
+pub const PENDING_VERIFICATION: &str = "PendingVerification";
+
 /// A failed cloud operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{action}: {code}: {message}")]

@@ -1,5 +1,6 @@
-//! Describes the observed settings of resources for a baseline, without ids and without settings that change by
-//! themselves.
+//! Describes the observed settings of resources for a baseline.
+//!
+//! Ids are left out, and so are settings that change by themselves.
 
 use std::collections::BTreeSet;
 

@@ -7,8 +7,7 @@ use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 
-use crate::apply::PENDING_VERIFICATION;
-use crate::provider::{CloudFailure, FailureClass};
+use crate::provider::{CloudFailure, FailureClass, PENDING_VERIFICATION};
 
 /// The side effect of a call, which determines whether it can be retried after a lost response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

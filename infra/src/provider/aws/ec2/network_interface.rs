@@ -1,4 +1,6 @@
-//! Lists network interfaces. The cluster has none as a resource of its own.
+//! Lists network interfaces.
+//!
+//! The cluster has none as a resource of its own, so nothing is created or deleted here.
 
 use aws_sdk_ec2::types::{Filter, NetworkInterface};
 

@@ -1,4 +1,6 @@
-//! Lists the EBS snapshots that hold a cluster's data. kvctl never deletes one, because it cannot know whose it is.
+//! Lists the EBS snapshots that hold a cluster's data.
+//!
+//! kvctl never deletes one, because it cannot know whose it is.
 
 use std::collections::BTreeSet;
 

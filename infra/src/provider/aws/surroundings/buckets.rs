@@ -1,4 +1,6 @@
 //! Reads the policies of the cluster's buckets, and the public access blocks of its state buckets.
+//!
+//! A bucket that does not exist is left out. The policies are evaluated in `verify`.
 
 use futures_util::future::try_join_all;
 

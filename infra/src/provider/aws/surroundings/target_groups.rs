@@ -1,4 +1,6 @@
 //! Reads the target groups in the cluster's VPC that are not the cluster's, with their targets.
+//!
+//! Classic load balancers, and target groups of other VPCs, are not read.
 
 use aws_sdk_elasticloadbalancingv2::types::{TargetGroup, TargetTypeEnum};
 use futures_util::future::try_join_all;

@@ -1,4 +1,6 @@
-//! Reads from a `terragrunt.hcl` whether Terragrunt plans its directory. Only literal values count.
+//! Reads from a `terragrunt.hcl` whether Terragrunt plans its directory.
+//!
+//! Only literal values count. Included files are not read.
 
 use hcl_edit::expr::Expression;
 use hcl_edit::structure::{Block, Body};

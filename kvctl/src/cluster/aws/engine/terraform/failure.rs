@@ -2,8 +2,9 @@
 //!
 //! Each has Terraform's own message, an exit code and the next command.
 
-use infra::apply::{BALANCERS_FORBIDDEN, PENDING_VERIFICATION, PENDING_VERIFICATION_ADVICE};
+use infra::apply::{BALANCERS_FORBIDDEN, PENDING_VERIFICATION_ADVICE};
 use infra::network::Network;
+use infra::provider::PENDING_VERIFICATION;
 use infra::provider::aws::StateBucketError;
 use infra::terraform::{Diagnostic, LockInfo};
 
