@@ -85,7 +85,7 @@ fn both_engines_refuse_before_they_create_anything() {
     }
 }
 
-fn check_question_and_failure(engine: &str, exit: i32) {
+fn check_question_and_failure(engine: &str) {
     let Some(lab) = TerraformTestBed::start() else { return };
     let up = format!("cluster up --provider aws --engine {engine}");
     let location = "cluster kvstore-dev (account 123456789012, region us-east-1)";
@@ -95,10 +95,11 @@ fn check_question_and_failure(engine: &str, exit: i32) {
         .proxy
         .reset(vec![reject_rule("RunInstances", 400, "PendingVerification", "Your account is being verified")], 0);
     let failed = lab.bed.run_to_completion(lab.command(&format!("{up} --yes --skip-preflight")));
-    let (_, report) = failed.exits(exit).stderr.split_once("\nrunning  ").unwrap_or_else(|| panic!("{failed}"));
+    let (_, report) = failed.exits(14).stderr.split_once("\nrunning  ").unwrap_or_else(|| panic!("{failed}"));
     let lines: Vec<&str> = report.lines().collect();
     assert!(lines[0].contains("3 nat gateways") && !lines[0].contains("instance"), "{failed}");
     assert!(lines[1].starts_with("cost     about 0.") && lines[1].contains("USD an hour"), "{failed}");
+    assert!(failed.stderr.contains("wait for its email"), "{failed}");
 
     lab.bed.client().configure(&json!({ "quota_processors": 5 }));
     let refused = lab.kvctl(&format!("{up} --yes"));
@@ -112,11 +113,11 @@ fn check_question_and_failure(engine: &str, exit: i32) {
 
 #[test]
 fn sdk_engine_names_the_region_and_the_cost_of_a_failure() {
-    check_question_and_failure("sdk", 1);
+    check_question_and_failure("sdk");
 }
 
 #[test]
 #[ignore = "deep: terraform"]
 fn terraform_names_the_region_and_the_cost_of_a_failure() {
-    check_question_and_failure("terraform", 14);
+    check_question_and_failure("terraform");
 }
