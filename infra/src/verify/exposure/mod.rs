@@ -3,9 +3,9 @@
 //! It needs no cluster. `inventory` is the input, which `aws_cli` can read and `index` makes searchable. `rules` parses
 //! rules, `sets` converts them to packet sets and back, `opening` finds the open ports, and `arrival` follows a packet
 //! through routes, network ACLs and the load balancers of `forwarding`. `findings` reports the results under the ids in
-//! `checks`, and `denied` applies the rows of a policy, whose misspelled names `spelling` finds. `changes` compares a plan with its prior state, and `exposed`
-//! finds the resources that it newly exposes. `coverage` applies waivers and baselines, in which `masks` stand for
-//! sensitive sources.
+//! `checks`, and `denied` applies the rows of a policy, whose misspelled names `spelling` finds. `changes` compares a
+//! plan with its prior state, and `exposed` finds the resources that it newly exposes. `coverage` applies waivers and
+//! baselines, in which `masks` stand for sensitive sources.
 
 mod arrival;
 mod aws_cli;
@@ -37,9 +37,7 @@ use self::inventory::{InputGap, Inventory, InventoryGroup};
 use self::rules::{Redaction, parse_rules, subtract};
 use super::defects::{ExposureDefect, UndeterminedReason};
 use super::explanation::Explanation;
-use super::finding::{
-    CheckOutcome, CheckResult, Finding, FindingStatus, FindingSubject, Severity, VerifyReport, VerifyVerdict,
-};
+use super::finding::{CheckOutcome, CheckResult, Finding, FindingStatus, FindingSubject, VerifyReport, VerifyVerdict};
 use crate::network::DeniedRow;
 use crate::resource::Direction;
 
@@ -284,15 +282,11 @@ fn gap_finding(gap: InputGap) -> Finding {
 /// rules are known. The check of the policy's `denied` rows is skipped if there are no `rows`.
 fn check_result(check: &Explanation, findings: &[Finding], is_complete: bool, rows: &[DeniedRow]) -> CheckResult {
     let own: Vec<&Finding> = findings.iter().filter(|finding| finding.id == check.id).collect();
-    let outcome =
-        if own.iter().any(|finding| finding.status == FindingStatus::Fail && finding.severity > Severity::Info) {
-            CheckOutcome::Fail
-        } else if check.id == checks::DENIED.id && rows.is_empty() {
-            CheckOutcome::Skipped
-        } else if !is_complete || own.iter().any(|finding| finding.status == FindingStatus::Unknown) {
-            CheckOutcome::Unknown
-        } else {
-            CheckOutcome::Pass
-        };
+    let outcome = match CheckOutcome::of(own.iter().copied()) {
+        CheckOutcome::Fail => CheckOutcome::Fail,
+        _ if check.id == checks::DENIED.id && rows.is_empty() => CheckOutcome::Skipped,
+        _ if !is_complete => CheckOutcome::Unknown,
+        outcome => outcome,
+    };
     CheckResult { id: check.id.to_owned(), title: check.title.to_owned(), outcome, findings: own.len() }
 }

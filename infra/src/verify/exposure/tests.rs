@@ -12,6 +12,7 @@ use super::inventory::{GroupMember, Inventory, InventoryGroup, InventorySubnet};
 use super::*;
 use crate::resource::{Direction, Peer, PortRange, Reference, RouteTarget, SecurityGroupRule};
 use crate::spec::parse_policy;
+use crate::verify::finding::Severity;
 use crate::verify::snapshot::SnapshotAclEntry;
 use crate::verify::terraform::read_all_groups;
 

@@ -249,7 +249,11 @@ impl<D: RollDriver> Roll<'_, D> {
 
     /// Returns why the real run would not get its lease.
     async fn lease_obstacle(&self) -> Option<UnsafeReason> {
-        let refused = self.driver.check_lease().await.err().filter(|_| self.options.purpose.goal().is_disruptive())?;
+        if !self.options.purpose.goal().is_disruptive() {
+            return None;
+        }
+
+        let refused = self.driver.check_lease().await.err()?;
         // The real run takes over the lease that an unfinished roll has left.
         let is_held = refused.has_other_holder();
         let may_be_own = is_held && self.unfinished_roll.is_some();

@@ -626,7 +626,7 @@ impl<'a> Evaluator<'a> {
     }
 }
 
-fn expression_of<'b>(body: &'b Body, name: &str) -> Option<&'b Expression> {
+pub(super) fn expression_of<'b>(body: &'b Body, name: &str) -> Option<&'b Expression> {
     body.get_attribute(name).map(|attribute| &attribute.value)
 }
 

@@ -5,6 +5,7 @@
 use hcl_edit::expr::Expression;
 use hcl_edit::structure::{Block, Body};
 
+use super::evaluator::expression_of;
 use super::modules::parse_file;
 
 /// The role of a `terragrunt.hcl`. Nothing is known about one that cannot be parsed.
@@ -21,7 +22,8 @@ impl UnitFile {
     pub fn parse(text: &str) -> Self {
         let Ok(body) = parse_file(text) else { return Self::default() };
 
-        let has_fixed_source = |block: &Block| value(&block.body, "source").and_then(Expression::as_str).is_some();
+        let has_fixed_source =
+            |block: &Block| expression_of(&block.body, "source").and_then(Expression::as_str).is_some();
         let may_be_root = !body.has_blocks("include") && !body.get_blocks("terraform").any(has_fixed_source);
         let is_excluded = is_true(&body, "skip") || body.get_blocks("exclude").any(excludes_plans);
         Self { may_be_root, is_excluded }
@@ -29,15 +31,11 @@ impl UnitFile {
 }
 
 fn excludes_plans(block: &Block) -> bool {
-    let actions = value(&block.body, "actions").and_then(Expression::as_array);
+    let actions = expression_of(&block.body, "actions").and_then(Expression::as_array);
     let covers_plans = |action: &Expression| matches!(action.as_str(), Some("plan" | "all" | "all_except_output"));
     is_true(&block.body, "if") && actions.is_some_and(|actions| actions.iter().any(covers_plans))
 }
 
-fn value<'b>(body: &'b Body, name: &str) -> Option<&'b Expression> {
-    body.get_attribute(name).map(|attribute| &attribute.value)
-}
-
 fn is_true(body: &Body, name: &str) -> bool {
-    value(body, name).and_then(Expression::as_bool) == Some(true)
+    expression_of(body, name).and_then(Expression::as_bool) == Some(true)
 }
