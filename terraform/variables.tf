@@ -493,6 +493,13 @@ variable "prometheus" {
   default     = null
 }
 
+variable "keys_only_in_vpc" {
+  description = "Whether the nodes' role may read a private key only from an instance in the cluster's VPC. Switch it off only while you may not change the role."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
 variable "start_retired" {
   description = "With alerts, whether the nodes' role may start a retired peer and read the age of its image. Recommended; it is off by default because changing the role needs further permissions."
   type        = bool
@@ -619,7 +626,7 @@ variable "secrets" {
 }
 
 variable "secrets_version" {
-  description = "Increase this number to write all secrets again."
+  description = "Increase this number to write all secrets again, although their files are unchanged."
   type        = number
   default     = 1
   nullable    = false

@@ -62,6 +62,7 @@ module "nat" {
   name                = local.name
   tags                = local.tags
   internet_gateway_id = module.vpc.internet_gateway_id
+  ready               = module.nodes.prerequisites
   single_zone         = var.nat == "single" ? local.ordered_zones[0] : null
   zones = {
     # Not an `if` at the end: `kvctl compare engines` would take its variable for an index of the output before it.
@@ -118,6 +119,7 @@ module "endpoints" {
   vpc_id         = module.vpc.vpc_id
   subnet_ids     = module.vpc.own_public_subnet_ids
   nodes_group_id = module.security_groups.security_group_ids["nodes"]
+  ready          = module.nodes.prerequisites
 }
 
 module "vpc_flow" {
@@ -153,7 +155,7 @@ module "alb" {
   certificate_arn   = var.certificate_arn
   certificate_files = var.certificate_files
   # After the instances: in an existing VPC it may share their subnets, and could take one of their addresses.
-  ready = concat(module.vpc.ready, module.security_groups.ready, module.nacls.ready, values(module.nodes.instance_ids))
+  ready = concat(module.vpc.ready, module.security_groups.ready, module.nacls.ready, module.nodes.prerequisites, values(module.nodes.instance_ids))
 
   request_certificate = var.request_certificate
 }
@@ -169,6 +171,8 @@ module "nodes" {
   account              = local.account
   partition            = local.partition
   nodes                = local.nodes
+  vpc_id               = module.vpc.vpc_id
+  keys_only_in_vpc     = var.keys_only_in_vpc
   subnet_ids           = module.vpc.private_subnet_ids
   security_group_ids   = [module.security_groups.security_group_ids["nodes"], module.security_groups.security_group_ids["monitoring"]]
   load_balanced        = length(local.load_balancers) > 0

@@ -35,5 +35,5 @@ resource "aws_vpc_endpoint" "main" {
 
   tags = merge(var.tags, { Name = "${var.name}-vpce-${each.key}", "kvstore:role" = each.key })
 
-  depends_on = [aws_vpc_security_group_ingress_rule.https]
+  depends_on = [aws_vpc_security_group_ingress_rule.https, var.ready]
 }

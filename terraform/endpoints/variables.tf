@@ -55,3 +55,10 @@ variable "nodes_group_id" {
   type        = string
   nullable    = false
 }
+
+variable "ready" {
+  description = "IDs of resources that must exist before an endpoint is created."
+  type        = list(string)
+  default     = []
+  nullable    = false
+}

@@ -14,7 +14,7 @@ resource "aws_eip" "main" {
   tags = merge(var.tags, { Name = "${var.name}-eip-${each.key}", "kvstore:role" = each.key })
 
   # An Elastic IP in use prevents detaching the internet gateway, so it must be destroyed first.
-  depends_on = [var.internet_gateway_id]
+  depends_on = [var.internet_gateway_id, var.ready]
 }
 
 # No create_before_destroy: two gateways cannot share an Elastic IP, and others may have allowlisted this one.

@@ -32,3 +32,10 @@ variable "single_zone" {
   type        = string
   default     = null
 }
+
+variable "ready" {
+  description = "IDs of resources that must exist before an Elastic IP is allocated."
+  type        = list(string)
+  default     = []
+  nullable    = false
+}

@@ -8,6 +8,8 @@ locals {
   image = startswith(var.image, "/") ? one([for parameter in data.aws_ssm_parameter.image : parameter.insecure_value]) : var.image
   # A map, so that resource addresses are the same with and without a load balancer.
   targets = var.load_balanced ? local.nodes : {}
+  # An account may refuse these, which should show before anything costs money.
+  prerequisites = concat(aws_iam_role.nodes[*].id, aws_s3_bucket.backups[*].id)
 }
 
 data "aws_ssm_parameter" "image" {
@@ -48,6 +50,8 @@ resource "aws_ebs_volume" "data" {
       tags["kvstore:user-data"], tags_all["kvstore:user-data"],
     ]
   }
+
+  depends_on = [local.prerequisites]
 }
 
 # Instances have no public address.
@@ -100,6 +104,7 @@ resource "aws_instance" "node" {
   # The boot script runs at launch, so everything that it uses must exist first.
   depends_on = [
     var.ready,
+    local.prerequisites,
     aws_iam_role_policy.nodes,
     aws_s3_object.artifact,
     aws_s3_object.support,

@@ -46,3 +46,8 @@ output "jobs_command" {
   # It holds no secret, but would fill the screen after every apply.
   sensitive = true
 }
+
+output "prerequisites" {
+  description = "IDs of the role and the backup bucket, which resources that are billed by the hour wait for."
+  value       = local.prerequisites
+}

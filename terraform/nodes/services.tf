@@ -14,6 +14,16 @@ locals {
     for key in compact([var.session_kms_key]) : "decrypt-sessions" => [{ Effect = "Allow", Action = ["kms:Decrypt"], Resource = [key] }]
   }
 
+  # An address is unique only within a VPC, so an instance elsewhere with this role could pass for a node.
+  vpc_policies = {
+    for name in(var.keys_only_in_vpc ? ["keys-only-in-vpc"] : []) : name => [{
+      Effect    = "Deny"
+      Action    = ["ssm:GetParameter", "ssm:GetParameters"]
+      Resource  = ["${local.parameters}/nodes/*/key.pem"]
+      Condition = { StringNotEquals = { "aws:Ec2InstanceSourceVpc" = var.vpc_id } }
+    }]
+  }
+
   policies = {
     # A node reads its volume's history and marks the volume as formatted; it cannot mark one as unformatted.
     # The Null condition forbids a DeleteTags call without keys, which would delete every tag.
@@ -107,7 +117,7 @@ resource "aws_iam_role" "nodes" {
 }
 
 resource "aws_iam_role_policy" "nodes" {
-  for_each = { for name, statements in merge(local.policies, local.job_policies, local.session_policies) : name => statements if var.instance_profile == null }
+  for_each = { for name, statements in merge(local.policies, local.job_policies, local.session_policies, local.vpc_policies) : name => statements if var.instance_profile == null }
 
   name   = each.key
   role   = aws_iam_role.nodes[0].name
@@ -235,15 +245,15 @@ resource "aws_s3_object" "support" {
   }
 }
 
-# Values are write-only, so neither the state nor the plan holds them, and Terraform cannot detect a changed file.
-# Increase secrets_version to write them all again.
+# Values are write-only, so neither the state nor the plan holds them. Terraform writes one when its version changes, so
+# that is derived from the file: 48 bits of its digest, which a JSON number holds exactly.
 resource "aws_ssm_parameter" "secret" {
   for_each = var.secrets
 
   name             = "/${var.name}/${each.key}"
   type             = contains(local.public, each.key) ? "String" : "SecureString"
   value_wo         = file(each.value)
-  value_wo_version = var.secrets_version
+  value_wo_version = parseint(substr(sha256("${var.secrets_version} ${filesha256(each.value)}"), 0, 12), 16)
 
   tags = merge(
     var.tags,

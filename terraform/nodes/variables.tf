@@ -193,6 +193,24 @@ variable "prometheus" {
   }
 }
 
+variable "keys_only_in_vpc" {
+  description = "Whether the nodes' role may read a private key only from an instance in vpc_id."
+  type        = bool
+  default     = false
+  nullable    = false
+
+  validation {
+    condition     = !var.keys_only_in_vpc || var.vpc_id != null
+    error_message = "keys_only_in_vpc needs vpc_id."
+  }
+}
+
+variable "vpc_id" {
+  description = "ID of the nodes' VPC."
+  type        = string
+  default     = null
+}
+
 variable "start_retired" {
   description = "With metrics, whether the nodes' role may start a retired peer and read the age of its image."
   type        = bool
@@ -230,7 +248,7 @@ variable "secrets" {
 }
 
 variable "secrets_version" {
-  description = "Increase this number to write all secrets again."
+  description = "Increase this number to write all secrets again, although their files are unchanged."
   type        = number
   default     = 1
   nullable    = false

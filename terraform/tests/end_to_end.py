@@ -250,6 +250,15 @@ def check_new_binary(terraform, work):
     say(f"a new binary: {len(changes)} change, no machine touched")
 
 
+def check_new_tokens(terraform, work):
+    before = (work / "tokens").read_text()
+    (work / "tokens").write_text("one token fewer\n")
+    write_variables(terraform, work, ZONES)
+    same("what a changed token file changes", terraform.changes(), {'module.nodes.aws_ssm_parameter.secret["tokens"]': ["update"]})
+    (work / "tokens").write_text(before)
+    say("a changed token file is written again")
+
+
 def check_new_port(terraform, work):
     write_variables(terraform, work, ZONES, ports={"api": 8443})
     changes = terraform.changes()
@@ -316,7 +325,7 @@ def main():
     if len(sys.argv) > 4 and sys.argv[4] == "--keep":
         say(f"kept: AWS_ENDPOINT_URL={endpoint}, {folder}; end it with Ctrl-C")
         _process.wait()
-    for check in (check_zone_comes, check_zone_goes, check_new_name, check_new_binary, check_new_port):
+    for check in (check_zone_comes, check_zone_goes, check_new_name, check_new_binary, check_new_tokens, check_new_port):
         check(terraform, work)
     check_lock(terraform, world, bucket)
 

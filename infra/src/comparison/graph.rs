@@ -177,13 +177,23 @@ impl<'a> KeyMatcher<'a> {
 
     /// Returns the resource's specification with ids replaced by keys.
     fn resolved_spec(&self, index: usize) -> Spec {
-        self.found[index].spec.map_references(&mut |kind, reference| match reference {
+        let mut spec = self.found[index].spec.map_references(&mut |kind, reference| match reference {
             Reference::Id(id) => match self.by_id.get(&(kind, id.as_str())) {
                 Some(key) => Reference::Key(key.clone()),
                 None => reference.clone(),
             },
             Reference::Key(_) => reference.clone(),
-        })
+        });
+
+        // The model leaves the policy for the cluster's VPC to `up`.
+        if let Spec::Role(role) = &mut spec {
+            for found in self.found {
+                if let Spec::SecurityGroup(group) = &found.spec {
+                    role.ignore_vpc_policy(&group.vpc.to_string());
+                }
+            }
+        }
+        spec
     }
 
     /// Builds the node of the resource at `index`. `location` is where Terraform declares it, if the file records that.

@@ -75,7 +75,7 @@ fn add_certificate(list: &mut ResourceList<'_>) -> Reference {
     }
     let validation_zone = if network.requests_certificate() { network.draft().hosted_zone.clone() } else { None };
     // An imported certificate cannot become a requested one, so they are different resources.
-    let role = if validation_zone.is_some() { "lb-acm" } else { "lb" };
+    let role = if validation_zone.is_some() { "lb-acm" } else { Certificate::IMPORTED_ROLE };
     let spec = Spec::Certificate(Certificate { domain: network.domain(), ends_soon: false, validation_zone });
     list.add(role, network.name(&format!("cert-{role}")), spec, Vec::new()).into()
 }

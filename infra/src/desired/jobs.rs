@@ -5,8 +5,11 @@
 use super::list::ResourceList;
 use super::services::artifact_object;
 use crate::network::Network;
-use crate::resource::{Bucket, DesiredResource, Kind, ResourceKey, Spec};
+use crate::resource::{Bucket, DesiredResource, ResourceKey, Spec};
 use crate::user_data::scripts::{self, JobDigests};
+
+/// The name of the inline policy that lets the nodes write backups.
+pub const BACKUP_POLICY: &str = "write-backups";
 
 pub(super) fn add_backup_bucket(list: &mut ResourceList<'_>) {
     let network = list.network;
@@ -34,11 +37,7 @@ pub fn add_job_files(resources: &mut Vec<DesiredResource>, network: &Network, ac
         files.push(artifact_object(scripts::RULES.name, &scripts::RULES.sha256()));
     }
 
-    let mut needs: Vec<ResourceKey> = files.iter().map(|file| file.key.clone()).collect();
-    if network.has_backups() {
-        needs.push(ResourceKey::new(Kind::Bucket, Bucket::BACKUPS_ROLE));
-    }
-
+    let needs: Vec<ResourceKey> = files.iter().map(|file| file.key.clone()).collect();
     for resource in resources.iter_mut() {
         if let Spec::Instance(instance) = &mut resource.spec {
             instance.user_data = scripts::user_data_with_jobs(&instance.user_data, network, account, digests);

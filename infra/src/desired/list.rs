@@ -5,7 +5,9 @@
 use std::collections::BTreeSet;
 
 use crate::network::{AwsZone, Network};
-use crate::resource::{CLUSTER_TAG, DesiredResource, Kind, MANAGED_BY, ROLE_TAG, Reference, ResourceKey, Spec, Tags};
+use crate::resource::{
+    Bucket, CLUSTER_TAG, DesiredResource, Kind, MANAGED_BY, ROLE_TAG, Reference, ResourceKey, Spec, Tags,
+};
 
 use super::DesiredInputs;
 
@@ -31,6 +33,18 @@ impl<'a> ResourceList<'a> {
             }
         }
         self.resources
+    }
+
+    /// Makes all that is billed by the hour wait for the nodes' role and the backup bucket, which an account may refuse.
+    pub(super) fn create_prerequisites_first(&mut self) {
+        let mut prerequisites = vec![iam_role_key("nodes"), ResourceKey::new(Kind::Bucket, Bucket::BACKUPS_ROLE)];
+        prerequisites.retain(|key| self.resources.iter().any(|resource| resource.key == *key));
+
+        // A NAT gateway follows its Elastic IP.
+        let billed = [Kind::ElasticIp, Kind::InterfaceEndpoint, Kind::LoadBalancer, Kind::Volume, Kind::Instance];
+        for resource in self.resources.iter_mut().filter(|resource| billed.contains(&resource.key.kind)) {
+            resource.needs.extend_from_slice(&prerequisites);
+        }
     }
 
     /// Returns a reference to the VPC, whether the cluster creates it or uses an existing one.

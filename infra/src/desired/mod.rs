@@ -23,13 +23,13 @@ use list::ResourceList;
 
 pub use alerts::accept_earlier_alarms;
 pub use instances::DATA_DEVICE;
-pub use jobs::add_job_files;
+pub use jobs::{BACKUP_POLICY, add_job_files};
 // The argument of `add_job_files`.
 pub(crate) use crate::user_data::scripts::JobDigests;
 pub use operator::operator_policy;
 pub use operator::{MAX_POLICY_LENGTH, PolicyPart, writes_unbounded_roles};
 pub use policies::merged_policy;
-pub use services::{flow_logs_role, nodes_role};
+pub use services::{existing_nodes_role, flow_logs_role, nodes_role};
 
 /// The values besides the network that determine the desired resources.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,5 +60,6 @@ pub fn resources(network: &Network, inputs: &DesiredInputs) -> Vec<DesiredResour
     instances::add(&mut list);
     jobs::add_backup_bucket(&mut list);
     alerts::add(&mut list);
+    list.create_prerequisites_first();
     list.resources()
 }

@@ -72,17 +72,26 @@ pub fn flow_logs_role(network: &Network, inputs: &DesiredInputs) -> Role {
     }
 }
 
+/// The role that an administrator creates for `instance_profile`. It names the VPC if that exists already.
+#[must_use]
+pub fn existing_nodes_role(network: &Network, inputs: &DesiredInputs) -> Role {
+    let mut role = nodes_role(network, inputs);
+    let vpc_policy = network.vpc_id().and_then(|id| role.vpc_policy(id));
+    role.policies.extend(vpc_policy.map(|document| (Role::VPC_POLICY.to_owned(), document)));
+    role
+}
+
 /// The role of the cluster's instances.
 #[must_use]
 pub fn nodes_role(network: &Network, inputs: &DesiredInputs) -> Role {
     let mut inline = vec![
         ("format-volume", policies::volume_formatting_policy(network, inputs)),
         ("read-artifacts", policies::read_artifacts_policy(network, inputs)),
-        ("read-secrets", policies::read_secrets_policy(network, inputs)),
+        (Role::SECRETS_POLICY, policies::read_secrets_policy(network, inputs)),
         ("take-commands", policies::ssm_agent_policy()),
     ];
     if network.has_backups() {
-        inline.push(("write-backups", policies::write_backups_policy(network, inputs)));
+        inline.push((super::jobs::BACKUP_POLICY, policies::write_backups_policy(network, inputs)));
     }
     if network.has_alerts() {
         inline.push((Role::METRICS_POLICY, policies::metrics_job_policy(network, inputs)));

@@ -267,6 +267,7 @@ fn instance_is_private_and_has_user_data() {
     parameter/tokens
     parameter/nodes/a1/certificate.pem
     parameter/nodes/a1/key.pem
+    role/nodes
     ");
 }
 

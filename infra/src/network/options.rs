@@ -73,6 +73,11 @@ impl Network {
         Some(Alias { zone: self.draft.hosted_zone.clone()?, name: self.draft.domain.clone()? })
     }
 
+    /// Whether the load balancer has a certificate from the cluster's own CA.
+    pub(crate) fn imports_certificate(&self) -> bool {
+        self.draft.certificate.is_none() && self.has_load_balancer()
+    }
+
     /// Whether ACM issues and renews the load balancer's certificate.
     pub(crate) fn requests_certificate(&self) -> bool {
         self.draft.certificate.as_deref() == Some(ACM)

@@ -32,6 +32,13 @@ impl Network {
         self.draft.backups.as_deref() == Some(DAILY)
     }
 
+    /// Returns the network with daily backups, unless its specification has made a choice.
+    #[must_use]
+    pub fn with_backups_by_default(mut self) -> Self {
+        self.draft.backups.get_or_insert_with(|| DAILY.to_owned());
+        self
+    }
+
     #[must_use]
     pub fn has_alerts(&self) -> bool {
         self.alert_recipient().is_some()

@@ -10,7 +10,7 @@ use super::compare::{can_update_in_place, differences};
 use super::data_volume;
 use super::owned::{ObservedIndex, OwnedResources};
 use crate::observed::ResourceStatus;
-use crate::resource::{DesiredResource, IdentifiedBy, Kind, Reference, ResourceKey, Spec};
+use crate::resource::{DesiredResource, IdentifiedBy, Kind, Reference, ResourceKey, SecurityGroup, Spec};
 
 /// Index of a desired resource.
 pub(super) type DesiredIndex = usize;
@@ -149,12 +149,35 @@ impl Matching {
         desired: &[DesiredResource],
         index: ObservedIndex,
     ) -> Spec {
-        owned.found[index].spec.map_references(&mut |kind, reference| {
+        let mut spec = owned.found[index].spec.map_references(&mut |kind, reference| {
             let status = owned.find(kind, reference).map(|target| self.statuses[target]);
             match status {
                 Some(MatchStatus::Kept(kept)) => Reference::Key(desired[kept].key.clone()),
                 _ => reference.clone(),
             }
+        });
+        if let Spec::Role(role) = &mut spec
+            && let Some(vpc_id) = self.lasting_vpc_id(owned, desired)
+        {
+            role.ignore_vpc_policy(vpc_id);
+        }
+        spec
+    }
+
+    /// Returns the id of the cluster's VPC, unless that has yet to be created or replaced.
+    pub(super) fn lasting_vpc_id<'a>(
+        &self,
+        owned: &OwnedResources<'a>,
+        desired: &'a [DesiredResource],
+    ) -> Option<&'a str> {
+        desired.iter().zip(&self.kept).find_map(|(resource, kept)| match &resource.spec {
+            Spec::Vpc(_) => {
+                let found = owned.found[(*kept)?];
+                can_update_in_place(resource, &found.spec).then_some(found.id.as_str())
+            }
+            // An existing VPC is no desired resource, but the security groups name it.
+            Spec::SecurityGroup(SecurityGroup { vpc: Reference::Id(id), .. }) => Some(id.as_str()),
+            _ => None,
         })
     }
 

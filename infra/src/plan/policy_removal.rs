@@ -4,7 +4,7 @@
 //! needs such a step, so `up` takes it last, where a denial holds up nothing else.
 
 use super::{FieldDifference, PlanStep, StepAction};
-use crate::resource::Spec;
+use crate::resource::{Role, Spec};
 
 impl PlanStep {
     /// Whether the step updates a role that already has everything that it needs.
@@ -15,6 +15,8 @@ impl PlanStep {
 
         changes.iter().all(|FieldDifference { field, from: observed, .. }| match field.as_str() {
             "managed policies" => role.managed_policies.iter().all(|arn| observed.split(", ").any(|one| one == arn)),
+            // With the policy for another VPC, no node could read its key.
+            "policies" if observed.contains(Role::VPC_POLICY) => false,
             "policies" => role.policies.iter().all(|(name, text)| observed.contains(&format!("{name}: {text}"))),
             _ => false,
         })

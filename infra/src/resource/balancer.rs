@@ -23,6 +23,13 @@ pub struct Certificate {
     pub validation_zone: Option<String>,
 }
 
+impl Certificate {
+    /// The role of the certificate from the cluster's own CA.
+    pub const IMPORTED_ROLE: &str = "lb";
+    /// The Terraform output that has this certificate's ARN, since the resource is in no plan or state.
+    pub(crate) const IMPORTED_OUTPUT: &str = "certificate_imported_by_kvctl";
+}
+
 impl SpecModel for Certificate {
     fn fields(&self) -> Vec<SpecField> {
         let Self { domain, ends_soon, validation_zone } = self;

@@ -42,7 +42,30 @@ impl Role {
     /// The observed `boundary` of a role that has none.
     pub(crate) const UNBOUNDED: &str = "none";
     /// The name of the inline policy for the nodes' metrics job.
-    pub(crate) const METRICS_POLICY: &str = "publish-metrics";
+    pub const METRICS_POLICY: &str = "publish-metrics";
+
+    /// The name of the inline policy that lets a node read its secrets. Its last statement is about the private keys.
+    pub(crate) const SECRETS_POLICY: &str = "read-secrets";
+    /// The name of the [`Role::vpc_policy`]. No desired role has it, because a new VPC's id is not known in advance.
+    pub const VPC_POLICY: &str = "keys-only-in-vpc";
+
+    /// Returns the policy that denies the nodes' private keys outside the VPC `vpc_id`, if the role reads such keys.
+    /// A key is granted by private address, which is unique only within a VPC.
+    pub(crate) fn vpc_policy(&self, vpc_id: &str) -> Option<String> {
+        let mut policy: serde_json::Value = serde_json::from_str(self.policies.get(Self::SECRETS_POLICY)?).ok()?;
+        let mut statement = policy.get_mut("Statement")?.as_array_mut()?.pop().filter(serde_json::Value::is_object)?;
+        statement["Effect"] = "Deny".into();
+        statement["Condition"] = serde_json::json!({ "StringNotEquals": { "aws:Ec2InstanceSourceVpc": vpc_id } });
+        policy["Statement"] = serde_json::json!([statement]);
+        Some(policy.to_string())
+    }
+
+    /// Drops the [`Role::vpc_policy`] if it names `vpc_id`. Any other is a difference, because it locks the nodes out.
+    pub(crate) fn ignore_vpc_policy(&mut self, vpc_id: &str) {
+        if self.policies.get(Self::VPC_POLICY).is_some_and(|found| Some(found) == self.vpc_policy(vpc_id).as_ref()) {
+            self.policies.remove(Self::VPC_POLICY);
+        }
+    }
 
     /// Returns the metrics policy of `desired` if this role has that of release 0.5.0, which is its first statement.
     pub(crate) fn metrics_policy_upgrade<'a>(&self, desired: &'a Self) -> Option<&'a str> {

@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 
 use super::backend::quote_hcl;
+use super::certificate::is_imported;
 use crate::observed::ObservedResource;
 use crate::plan::ResourceComparison;
-use crate::resource::{Alarm, Bucket, DesiredResource, Direction, ENDPOINTS_ROLE, Kind, ResourceKey, Spec};
+use crate::resource::{Alarm, Bucket, DesiredResource, Direction, ENDPOINTS_ROLE, Kind, ResourceKey, Role, Spec};
 
 /// Bucket settings that Terraform models as separate resources.
 const BUCKET_SETTINGS: [&str; 3] = [
@@ -101,7 +102,9 @@ impl TerraformAddress {
         match (&self.import, &found.spec) {
             (ImportIdFormat::Never, _) => None,
             (ImportIdFormat::Id, _) => Some(found.id.clone()),
-            (ImportIdFormat::Policy(name), Spec::Role(_)) => Some(format!("{}:{name}", found.id)),
+            (ImportIdFormat::Policy(name), Spec::Role(role)) => {
+                role.policies.contains_key(name).then(|| format!("{}:{name}", found.id))
+            }
             (ImportIdFormat::ManagedPolicy(arn), Spec::Role(role)) => {
                 role.managed_policies.contains(arn).then(|| format!("{}/{arn}", found.id))
             }
@@ -136,6 +139,9 @@ pub(super) fn is_in_state(address: &str, state_contains: impl Fn(&str) -> bool) 
 /// Returns the Terraform resources for a desired resource: the main one first, then its parts.
 #[must_use]
 pub(crate) fn terraform_addresses(resource: &DesiredResource) -> Vec<TerraformAddress> {
+    if is_imported(&resource.key) {
+        return Vec::new();
+    }
     let address = main_address(&resource.key.role, &resource.spec);
     let import = main_import_format(&resource.spec);
     let parts = part_addresses(resource);
@@ -222,7 +228,9 @@ fn part_addresses(resource: &DesiredResource) -> Vec<(String, ImportIdFormat)> {
     let role = resource.key.role.as_str();
     match &resource.spec {
         Spec::Role(spec) => {
-            let inline_policies = spec.policies.keys().map(|name| inline_policy_part(role, name));
+            let vpc_policy = spec.policies.contains_key(Role::SECRETS_POLICY).then_some(Role::VPC_POLICY);
+            let names = spec.policies.keys().map(String::as_str).chain(vpc_policy);
+            let inline_policies = names.map(|name| inline_policy_part(role, name));
             let managed_policies = spec.managed_policies.iter().map(|arn| managed_policy_part(arn));
             inline_policies.chain(managed_policies).collect()
         }

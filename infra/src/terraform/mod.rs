@@ -2,7 +2,7 @@
 //!
 //! `variables` writes a network as `terraform.tfvars.json`, `backend` locates the state, `events` parses Terraform's
 //! `-json` output, `changes` parses a plan from `terraform show -json`, and `lock` parses the holder of a state lock.
-//! `verify` checks whether a plan matches the specification.
+//! `certificate` keeps the load balancer's key out of the state. `verify` checks whether a plan matches the specification.
 //!
 //! To move a cluster between engines: `addresses` maps resources to Terraform addresses and import ids, `adoption`
 //! computes the steps, `takeover` checks that a plan only imports, `orphans` lists what the next plan must import, and
@@ -11,6 +11,7 @@
 mod addresses;
 mod adoption;
 mod backend;
+pub mod certificate;
 mod changes;
 mod events;
 mod foreign_tags;
@@ -39,4 +40,4 @@ pub use repair_scope::RepairScope;
 pub use replacements::instances_to_replace;
 pub use replacements::is_machine_address;
 pub use takeover::{Takeover, TakeoverViolation};
-pub use variables::{ArtifactFile, CertificateFiles, TerraformInputs, build_variables, secret_paths};
+pub use variables::{ArtifactFile, CertificateFiles, CertificateInput, TerraformInputs, build_variables, secret_paths};

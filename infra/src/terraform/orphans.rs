@@ -59,7 +59,7 @@ pub fn find_replaced_by_hand(compared: &ResourceComparison<'_>, planned: &Terraf
     created.map(|change| change.address.clone()).filter(|address| existing.contains(address)).collect()
 }
 
-/// Whether the bucket setting or role policy at `address` exists; true for any other address. Importing a missing one
+/// Whether the bucket setting at `address` exists; true for any other address. Importing a missing one
 /// would fail the whole plan.
 fn part_exists(address: &str, spec: &Spec) -> bool {
     let has_type = |kind: &str| address.contains(&format!(".{kind}."));
@@ -70,11 +70,6 @@ fn part_exists(address: &str, spec: &Spec) -> bool {
         Spec::Bucket(bucket) if has_type("aws_s3_bucket_lifecycle_configuration") => {
             // Zero days means that the bucket lacks the expected lifecycle rules.
             bucket.backup_days.is_some_and(|days| days > 0)
-        }
-        Spec::Role(role) if has_type("aws_iam_role_policy") => {
-            // A policy's address has its name as the key. The flow log role's only policy has the index 0 instead.
-            role.policies.keys().any(|policy| address.contains(&format!("[\"{policy}\"]")))
-                || (address.ends_with("[0]") && !role.policies.is_empty())
         }
         _ => true,
     }

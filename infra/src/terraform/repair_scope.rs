@@ -57,7 +57,7 @@ impl RepairScope {
         match (change.kind.as_str(), change.deed) {
             // kvctl rolls out programs, tokens and certificates without Terraform, and the programs' paths differ
             // between machines. Terraform catches up by writing the recorded content once more.
-            ("aws_s3_object", _) | ("aws_ssm_parameter" | "aws_acm_certificate", ChangeAction::Update) => true,
+            ("aws_s3_object", _) | ("aws_ssm_parameter", ChangeAction::Update) => true,
             ("aws_ebs_volume", _) | (_, ChangeAction::Delete | ChangeAction::Forget) => false,
             // An interrupted repair may have made a resource that the state lacks, and a target cannot be imported.
             (_, ChangeAction::Import) | ("aws_lb_target_group_attachment", _) => self.targets.contains(&change.address),

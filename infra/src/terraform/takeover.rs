@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::addresses::{NOT_IMPORTED, is_certificate_validation};
+use super::certificate;
 use crate::resource::{ALERTS_TAG, MANAGED_BY};
 
 /// The size limit of a plan. A plan of the reference network has 400 kB.
@@ -28,7 +29,7 @@ enum HarmlessIf {
 }
 
 /// Attributes that may change harmlessly during an import, by Terraform resource type.
-const HARMLESS_ATTRIBUTES: [(&str, HarmlessIf, &[&str]); 11] = [
+const HARMLESS_ATTRIBUTES: [(&str, HarmlessIf, &[&str]); 10] = [
     // These only control Terraform's own behaviour.
     ("aws_instance", HarmlessIf::PreviouslyUnset, &["user_data_replace_on_change"]),
     ("aws_volume_attachment", HarmlessIf::PreviouslyUnset, &["stop_instance_before_detaching"]),
@@ -41,8 +42,6 @@ const HARMLESS_ATTRIBUTES: [(&str, HarmlessIf, &[&str]); 11] = [
     ("aws_s3_object", HarmlessIf::Rewritten, &["source", "force_destroy", "version_id"]),
     // The same value is written from the same file. It is never read back.
     ("aws_ssm_parameter", HarmlessIf::Rewritten, &["value_wo_version", "has_value_wo", "version"]),
-    // The same certificate is reimported under its existing ARN.
-    ("aws_acm_certificate", HarmlessIf::Rewritten, &["certificate_body", "certificate_chain", "private_key"]),
     // These are set to their defaults.
     (
         "aws_lb",
@@ -156,6 +155,7 @@ impl Takeover {
             NOT_IMPORTED.iter().any(|(resource_type, _)| *resource_type == kind) || is_certificate_validation(address);
         let violation = match actions.as_slice() {
             ["no-op" | "read"] => None,
+            ["forget"] if kind == certificate::RESOURCE_TYPE => None,
             ["create"] if cannot_be_imported => {
                 self.made.push(address.to_owned());
                 None

@@ -26,6 +26,15 @@ pub struct CertificateFiles {
     pub chain: String,
 }
 
+/// How Terraform gets the certificate of a network that imports one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CertificateInput {
+    /// kvctl has imported it.
+    Arn(String),
+    /// Terraform imports it, and stores the private key in its state.
+    Files(CertificateFiles),
+}
+
 /// Local files and other Terraform inputs that are not part of the specification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TerraformInputs {
@@ -35,10 +44,8 @@ pub struct TerraformInputs {
     pub artifact: ArtifactFile,
     /// Maps each parameter path to the file with its secret; see [`secret_paths`].
     pub secrets: BTreeMap<String, String>,
-    /// A counter whose increment makes Terraform write all secrets again.
-    pub secrets_version: u64,
     /// Used unless the network names a certificate in ACM.
-    pub certificate: CertificateFiles,
+    pub certificate: CertificateInput,
     /// Selects path-style S3 URLs, for non-AWS endpoints.
     pub s3_path_style: bool,
 }
@@ -59,7 +66,11 @@ pub fn secret_paths(network: &Network) -> Vec<String> {
 #[must_use]
 pub fn build_variables(network: &Network, files: &TerraformInputs) -> Value {
     let draft = network.draft();
-    let imports_certificate = draft.certificate.is_none() && network.has_load_balancer();
+    let (certificate_arn, certificate_files) = match &files.certificate {
+        _ if !network.imports_certificate() => (draft.certificate_arn(), None),
+        CertificateInput::Arn(arn) => (Some(arn.as_str()), None),
+        CertificateInput::Files(files) => (None, Some(files)),
+    };
     let mut variables = json!({
         "project": draft.project,
         "environment": draft.environment,
@@ -89,11 +100,10 @@ pub fn build_variables(network: &Network, files: &TerraformInputs) -> Value {
         "alias": network.alias(),
         "kms_key": draft.kms_key,
         "permissions_boundary": draft.permissions_boundary,
-        "certificate_arn": draft.certificate_arn(),
-        "certificate_files": imports_certificate.then_some(&files.certificate),
+        "certificate_arn": certificate_arn,
+        "certificate_files": certificate_files,
         "artifact": files.artifact,
         "secrets": files.secrets,
-        "secrets_version": files.secrets_version,
         "s3_path_style": files.s3_path_style,
     });
 
@@ -152,7 +162,9 @@ mod tests {
     use crate::network::{AwsZoneSpec, NetworkSpec, RuleSpec};
 
     /// Variables of terraform/variables.tf that are not written, and why.
-    const OMITTED_VARIABLES: [(&str, &str); 7] = [
+    const OMITTED_VARIABLES: [(&str, &str); 9] = [
+        ("secrets_version", "the module notices a changed file"),
+        ("keys_only_in_vpc", "it depends on the deployed role"),
         ("prometheus", "kvctl adds it"),
         ("muted_alarms", "kvctl mutes no alarm"),
         ("start_retired", "it depends on the deployed role"),
@@ -167,12 +179,11 @@ mod tests {
             account: "123456789012".to_owned(),
             artifact: ArtifactFile { path: "/bin/kvnode".to_owned(), sha256: "ab".repeat(32) },
             secrets: secret_paths(network).into_iter().map(|path| (path.clone(), format!("/state/{path}"))).collect(),
-            secrets_version: 1,
-            certificate: CertificateFiles {
+            certificate: CertificateInput::Files(CertificateFiles {
                 certificate: "/state/lb.pem".to_owned(),
                 key: "/state/lb-key.pem".to_owned(),
                 chain: "/state/ca.pem".to_owned(),
-            },
+            }),
             s3_path_style: false,
         }
     }
@@ -219,7 +230,6 @@ mod tests {
         rules = []
         s3_path_style = false
         secrets = {"ca.pem":"/state/ca.pem","gossip-keyring":"/state/gossip-keyring","nodes/a1/certificate.pem":"/state/nodes/a1/certificate.pem","nodes/a1/key.pem":"/state/nodes/a1/key.pem","nodes/b1/certificate.pem":"/state/nodes/b1/certificate.pem","nodes/b1/key.pem":"/state/nodes/b1/key.pem","nodes/c1/certificate.pem":"/state/nodes/c1/certificate.pem","nodes/c1/key.pem":"/state/nodes/c1/key.pem","tokens":"/state/tokens"}
-        secrets_version = 1
         session_kms_key = null
         tags = {}
         tls_policy = "ELBSecurityPolicy-TLS13-1-2-2021-06"

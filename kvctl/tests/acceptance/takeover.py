@@ -57,10 +57,20 @@ def create(old: Cluster) -> None:
         old.run("cluster", "share", "--yes")
 
 
+def state_has_private_key(cluster: Cluster) -> bool:
+    s3 = cluster.aws("s3")
+    buckets = [bucket["Name"] for bucket in s3.list_buckets()["Buckets"] if "-terraform-state-" in bucket["Name"]]
+    keys = [(bucket, one["Key"]) for bucket in buckets for one in s3.list_objects_v2(Bucket=bucket)["Contents"]]
+    return any(b"PRIVATE KEY" in s3.get_object(Bucket=bucket, Key=key)["Body"].read() for bucket, key in keys)
+
+
 def take_over(cluster: Cluster, old_kvnode: Path) -> None:
     before = cluster.instances(), cluster.volumes()
     cluster.run("cluster", "status")
+    assert state_has_private_key(cluster) == (cluster.engine == "terraform")
     cluster.manage("up")
+    assert not state_has_private_key(cluster)
+    assert cluster.backup_bucket not in [bucket["Name"] for bucket in cluster.aws("s3").list_buckets()["Buckets"]]
     enforce_policy(cluster, *POLICY_PARTS)
     cluster.run("cluster", "share", "--yes")
     assert (cluster.instances(), cluster.volumes()) == before

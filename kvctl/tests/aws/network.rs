@@ -11,7 +11,9 @@ use crate::inventory::AccountInventory;
 
 /// Returns the expected inventory lines, sorted.
 pub(crate) fn reference_lines() -> Vec<String> {
-    let text = include_str!("reference.txt").replace("SCRIPT_SHA256", &infra::user_data::scripts::BOOT.sha256());
+    use infra::user_data::scripts::{BOOT, JOBS};
+    let text = include_str!("reference.txt").replace("SCRIPT_SHA256", &BOOT.sha256());
+    let text = text.replace("JOBS_SHA256", &JOBS.sha256());
     let mut lines: Vec<String> = text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect();
     lines.sort();
     lines
@@ -81,6 +83,13 @@ fn assert_tags(census: &AccountInventory) {
 fn second_up_is_a_no_op() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);
+    let run = bed.kvctl_with(UP, Vec::new(), 0);
+    assert_eq!(bed.proxy.changes_besides_jobs(), [""; 0], "{}", run.exits(0));
+
+    // Without jobs, not even the lock is taken.
+    bed.kvctl(DOWN).exits(0);
+    std::fs::write(bed.file("plain.yaml"), "provider: aws\nbackups: off\n").expect("written");
+    bed.kvctl("cluster up -f plain.yaml --yes").exits(0);
     for line in [UP, PLAN, "cluster plan --provider aws -o json"] {
         let run = bed.kvctl_with(line, Vec::new(), 0);
         run.exits(0);

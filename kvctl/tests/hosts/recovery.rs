@@ -71,6 +71,7 @@ pub(crate) fn run_all(cluster: &HostsCluster) {
     run_playbook(cluster, &format!("{BOOTSTRAP} kvstore.cluster.prometheus --check --diff"));
     let invalid = cluster.play(&format!("{BOOTSTRAP} -e kvstore_firewall_scope=ours")).expect_err("no such scope");
     assert_contains_all(&invalid, &["must be one of: host, own-ports"]);
+    firewall_without_a_scope_is_refused(cluster);
     empty.assert_restored(cluster.host("a1"));
     occupied.assert_restored(cluster.host("b1"));
 
@@ -89,6 +90,16 @@ pub(crate) fn run_all(cluster: &HostsCluster) {
     run_playbook(cluster, "kvstore.cluster.decommission --limit b1");
     let rules = cluster.host("b1").run("test -d /var/lib/kvnode/data && nft list table inet kvstore");
     assert!(rules.contains("dport 9090") && !rules.contains("dport 8080"), "{rules}");
+}
+
+/// It would close the port of b1's own Prometheus.
+fn firewall_without_a_scope_is_refused(cluster: &HostsCluster) {
+    let inventory = fs::read_to_string(cluster.file("hosts.yml")).expect("written before");
+    let without_scope = inventory.replace(r#""kvstore_firewall_scope":"host","#, "");
+    fs::write(cluster.file("hosts.yml"), without_scope).expect("written");
+    let refused = cluster.play(&format!("{BOOTSTRAP} --limit b1")).expect_err("no scope is set");
+    assert_contains_all(&refused, &["the firewall would close TCP port 9090"]);
+    fs::write(cluster.file("hosts.yml"), inventory).expect("written");
 }
 
 fn bootstrap_fails_without_a_ring(cluster: &HostsCluster) {

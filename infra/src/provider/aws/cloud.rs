@@ -24,7 +24,7 @@ use super::{by_kind, holders};
 use crate::observed::{ObservedCluster, ObservedResource, ResourceStatus, UnreadableKinds};
 use crate::plan::FieldDifference;
 use crate::provider::{Cloud, CloudFailure, FailureClass, ResourceHolder, ResourceIds};
-use crate::resource::{ALERTS_TAG, DesiredResource, Kind, Object, OnChange};
+use crate::resource::{ALERTS_TAG, Certificate, DesiredResource, Kind, Object, OnChange, ResourceKey};
 
 /// A boxed call. Without boxing, the dispatching future would be as large as that of the largest kind.
 pub(super) type BoxedCall<'a, T> = Pin<Box<dyn Future<Output = Result<T, CloudFailure>> + Send + 'a>>;
@@ -111,9 +111,8 @@ impl Aws {
     /// # Errors
     /// See [`Aws::renew_parameter`].
     pub async fn reimport_certificate(&self, desired: &[DesiredResource]) -> Result<(), CloudFailure> {
-        let is_balancer_certificate =
-            |resource: &&DesiredResource| resource.key.kind == Kind::Certificate && resource.key.role == "lb";
-        let Some(resource) = desired.iter().find(is_balancer_certificate) else { return Ok(()) };
+        let key = ResourceKey::new(Kind::Certificate, Certificate::IMPORTED_ROLE);
+        let Some(resource) = desired.iter().find(|resource| resource.key == key) else { return Ok(()) };
 
         // This synthetic difference shows `configure` that the certificate expires soon, which makes it reimport.
         let changes = [FieldDifference {

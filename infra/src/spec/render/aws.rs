@@ -114,7 +114,12 @@ fn write_instances(text: &mut YamlWriter, draft: &NetworkSpec) {
 }
 
 fn write_backups_and_alerts(text: &mut YamlWriter, draft: &NetworkSpec) {
-    text.optional("backups", draft.backups.as_deref(), "daily", "the nodes back up to a bucket that `down` keeps");
+    text.optional(
+        "backups",
+        draft.backups.as_deref(),
+        "daily",
+        "or off; the default for a new cluster, in a bucket that `down` keeps",
+    );
     text.optional_unquoted(
         "backup_days",
         draft.backup_days,

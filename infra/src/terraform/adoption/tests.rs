@@ -47,6 +47,8 @@ impl AdoptionFixture {
             self.set_manager(&one.key, TERRAFORM);
         }
         if wholly {
+            // kvctl retags the certificate, which stays outside the state.
+            self.set_manager(&crate::terraform::certificate::key(), TERRAFORM);
             self.known.extend(self.desired.iter().flat_map(terraform_addresses).map(|place| place.address));
         }
     }

@@ -109,7 +109,7 @@ fn allows_only_harmless_attribute_changes() {
         ),
         ("aws_ssm_parameter.secret", "value_wo_version", json!(1), json!(2), ""),
         ("aws_ssm_parameter.secret", "type", json!("SecureString"), json!("String"), "would change in type"),
-        ("aws_acm_certificate.lb", "private_key", json!(null), json!("SECRET"), ""),
+        ("aws_acm_certificate.lb", "private_key", json!(null), json!("SECRET"), "would change in private_key"),
         ("aws_vpc.main", "force_destroy", json!(null), json!(true), "would change in force_destroy"),
     ] {
         let side = |value: &Value| json!({ attribute: value });

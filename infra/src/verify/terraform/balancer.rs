@@ -9,8 +9,11 @@ use serde_json::Value;
 
 use super::document::TerraformResource;
 use super::reader::{ChildOrigin, GROUP, ResourceReader, SUBNET, VPC, tags};
+use crate::network::Network;
+use crate::observed::{ObservedResource, ResourceStatus};
 use crate::resource::{
-    Alias, Certificate, Kind, Listener, ListenerRule, LoadBalancer, Reference, Spec, TargetGroup, TargetRegistration,
+    Alias, Certificate, Kind, Listener, ListenerRule, LoadBalancer, ROLE_TAG, Reference, Spec, TargetGroup,
+    TargetRegistration,
 };
 
 const BALANCER: &[&str] = &["aws_lb", "aws_alb"];
@@ -54,6 +57,24 @@ fn read_certificate<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformReso
     }
     let validation_zone = find_validation_zone(reader, item, &domain);
     reader.add(item, Spec::Certificate(Certificate { domain, ends_soon: false, validation_zone }));
+}
+
+/// Adds the certificate that kvctl keeps outside the state, as the specification has it, with its listener's tags.
+pub(super) fn add_imported_certificate(reader: &mut ResourceReader<'_>, network: &Network) {
+    let document = reader.document();
+    let Some(arn) = &document.imported_certificate else { return };
+    let Some(listener) = document.items.iter().find(|item| item.text("certificate_arn") == Some(arn)) else { return };
+
+    let name = network.name(&format!("cert-{}", Certificate::IMPORTED_ROLE));
+    let mut tags = tags(listener);
+    tags.insert("Name".to_owned(), name.clone());
+    tags.insert(ROLE_TAG.to_owned(), Certificate::IMPORTED_ROLE.to_owned());
+    let spec = Spec::Certificate(Certificate { domain: network.domain(), ends_soon: false, validation_zone: None });
+
+    reader.begin(listener);
+    let found = ObservedResource { id: arn.clone(), name, tags, spec, condition: ResourceStatus::Ready };
+    reader.push(found, None, ChildOrigin::Separate);
+    reader.note("the certificate is not checked, because kvctl keeps it outside Terraform's state".to_owned());
 }
 
 /// Returns the hosted zone of the record that validates a requested certificate.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::{ReadError, formats};
+use crate::resource::Certificate;
 use crate::verify::snapshot::SnapshotSource;
 
 /// The limit on module nesting. Terraform has none, but real configurations stay far below this.
@@ -117,6 +118,8 @@ pub(super) struct TerraformJson {
     pub(super) data: Vec<TerraformResource>,
     /// The root module's variables of a plan.
     pub(super) variables: Value,
+    /// The ARN of the certificate that kvctl keeps outside the state.
+    pub(super) imported_certificate: Option<String>,
     /// The variable `account` of a plan.
     pub(super) account: Option<String>,
     /// The checksum in the variable `artifact` of a plan.
@@ -143,6 +146,7 @@ impl TerraformJson {
         let text = |path: &str| json.pointer(path).and_then(Value::as_str).map(str::to_owned);
         let account = text("/variables/account/value");
         let artifact_sha256 = text("/variables/artifact/value/sha256");
+        let imported_certificate = values["outputs"][Certificate::IMPORTED_OUTPUT]["value"].as_str().map(str::to_owned);
         let image_parameters = ssm_parameters(&data).collect();
         let is_from_terraform = is_written_by_terraform(json, values);
 
@@ -159,6 +163,7 @@ impl TerraformJson {
             image_parameters,
             data,
             variables: json["variables"].clone(),
+            imported_certificate,
             account,
             artifact_sha256,
         })

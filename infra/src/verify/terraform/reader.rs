@@ -114,7 +114,7 @@ impl<'a> ResourceReader<'a> {
     }
 
     /// Records a resource and its Terraform address. `own_name` is its AWS name, if it has one besides the `Name` tag.
-    fn push(&mut self, found: ObservedResource, own_name: Option<&str>, origin: ChildOrigin) {
+    pub(super) fn push(&mut self, found: ObservedResource, own_name: Option<&str>, origin: ChildOrigin) {
         let kind = found.kind();
         let id = found.id.clone();
         let address = self.address.to_owned();

@@ -89,6 +89,10 @@ fn read_role<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformResource) {
     }
     for policy in reader.companions(item, "aws_iam_role_policy", "role") {
         let name = reader.text(policy, kind, "name");
+        // A plan does not know the id of a new VPC. This policy is optional, and only denies.
+        if name == Role::VPC_POLICY && policy.text("policy").is_none() {
+            continue;
+        }
         let document = reader.text(policy, kind, "policy");
         policies.insert(name, canonicalize_json(&document));
     }

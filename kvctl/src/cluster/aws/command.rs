@@ -10,6 +10,7 @@ use infra::provider::aws::configured_region;
 use serde::Serialize;
 
 use super::account::connection::{AwsTarget, resolve};
+use super::account::daemon_record;
 use super::account::placement::{PlacementPurpose, place_in_vpc};
 use super::engine::terraform::driver::TerraformSetup;
 use super::engine::{sdk, terraform};
@@ -125,9 +126,14 @@ async fn plan_or_apply(
         target = Box::pin(resolve_current(session, request, SecretUse::Required)).await?;
     }
 
+    // `up` records this choice. A cluster from before the records is known by its binary, and keeps its settings.
+    if !target.is_recorded() && daemon_record::recorded_digest(&target)?.is_none() {
+        target.network = target.network.with_backups_by_default();
+    }
+
     let purpose = PlacementPurpose::for_up(options.dry_run, options.plan.is_some());
     let target = &Box::pin(place_in_vpc(session, target, purpose)).await?;
-    super::account::daemon_record::check_declared_settings(target)?;
+    daemon_record::check_declared_settings(target)?;
     let spec = target.network.draft();
     partitions::warn_if_too_few(session, spec.partitions, spec.replicas, spec.zones.iter().map(|zone| zone.nodes));
     if !options.dry_run {

@@ -26,7 +26,7 @@ use super::observation::PendingChange;
 use super::resources::remains;
 use super::rolling_restart::{AwsSettingsRollout, finish_settings, settings_rollout};
 use super::safeguards::report::SafeguardReport;
-use super::safeguards::{alerts, lost_data};
+use super::safeguards::{lost_data, role};
 use super::state::AwsCommand;
 use crate::cluster::lifecycle::save_context;
 use crate::cluster::options::UpOptions;
@@ -224,7 +224,7 @@ async fn finish<'a>(
     }
     credentials::resume_pending(command, connected).await?;
     Box::pin(jobs::install(command, connected)).await?;
-    Box::pin(alerts::upgrade_nodes_role(session, &target.network, connected)).await;
+    Box::pin(role::upgrade(session, &target.network, connected)).await;
 
     // With a load balancer, success means that every node serves.
     if !stopped.is_empty() && target.network.has_load_balancer() {

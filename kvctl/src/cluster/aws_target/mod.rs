@@ -7,6 +7,8 @@ pub(super) mod state_dirs;
 
 use infra::desired::{self, DesiredInputs, operator_policy};
 use infra::network::{ExistingResources, Network, NetworkSpec};
+use infra::observed::ObservedCluster;
+use infra::resource::{Bucket, Kind, Spec};
 use infra::spec::Specification;
 use infra::topology::{ClusterName, NodeName};
 use serde_json::{Map, json};
@@ -96,7 +98,7 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Aws
     })
 }
 
-/// Carries over the addresses and the deletion protection from `saved`, and the node settings from `dir`.
+/// Carries over the addresses, the backups and the deletion protection from `saved`, and the node settings from `dir`.
 fn inherit_saved_settings(
     draft: &mut NetworkSpec,
     existing: &mut ExistingResources,
@@ -104,7 +106,8 @@ fn inherit_saved_settings(
     dir: &ClusterDir,
 ) -> Result<(), CommandError> {
     existing.keep_addresses(draft, saved);
-    // An old file that does not mention protection must not turn it off.
+    // A file that does not mention a safeguard must not turn it off.
+    draft.backups = draft.backups.take().or_else(|| saved.draft().backups.clone());
     draft.deletion_protection = draft.deletion_protection.or(saved.draft().deletion_protection);
 
     let settings = read_bounded(&dir.root().join(NODE_SETTINGS_FILE), MAX_SETTINGS_BYTES)?;
@@ -142,6 +145,25 @@ impl AwsTarget {
         Ok(Self { dir, pinned: None, declared_settings: None, name, network: network.clone(), state_entry })
     }
 
+    /// Whether this machine has the specification that `up` last applied.
+    pub(crate) fn is_recorded(&self) -> bool {
+        saved_spec_file(&self.dir).exists()
+    }
+
+    /// Returns the network to compare `observed` with, which may be a new cluster's or an older one's.
+    pub(crate) fn network_for(&self, observed: &ObservedCluster) -> Network {
+        let may_write_backups =
+            |spec: &Spec| matches!(spec, Spec::Role(role) if role.policies.contains_key(desired::BACKUP_POLICY));
+        // The bucket outlasts the backups, so it decides only if the role is not the cluster's own.
+        let has_backups = if self.network.existing().instance_profile.is_some() {
+            observed.of(Kind::Bucket).any(|bucket| bucket.role() == Some(Bucket::BACKUPS_ROLE))
+        } else {
+            observed.found.iter().any(|found| may_write_backups(&found.spec))
+        };
+        let network = self.network.clone();
+        if has_backups && !self.is_recorded() { network.with_backups_by_default() } else { network }
+    }
+
     /// The cluster as an Ansible inventory, with the private addresses of its nodes.
     pub(super) fn inventory(&self) -> AnsibleInventory {
         let network = &self.network;
@@ -174,7 +196,8 @@ impl AwsTarget {
         // No policy depends on the checksum of the binary.
         let inputs = DesiredInputs { account, artifact_sha256: String::new() };
         let role = match role {
-            IamRole::Nodes => desired::nodes_role(&self.network, &inputs),
+            IamRole::Nodes if self.is_recorded() => desired::existing_nodes_role(&self.network, &inputs),
+            IamRole::Nodes => desired::existing_nodes_role(&self.network.clone().with_backups_by_default(), &inputs),
             IamRole::FlowLogs => desired::flow_logs_role(&self.network, &inputs),
         };
         let text = if trust { role.trust } else { desired::merged_policy(&role) };

@@ -31,26 +31,23 @@ pub(crate) async fn engines(
             let compared = source::read(from, network)?;
             Ok(compare_files(network, &reference, &compared))
         }
-        (Some(from), None) => compare_with_spec(network, &source::read(from, network)?, target),
+        (Some(from), None) => compare_with_spec(&source::read(from, network)?, target),
         (None, _) => {
             let text = aws::terraform_preview(session, target, terraform).await?;
-            compare_with_spec(network, &source::parse_plan(&text, network)?, target)
+            compare_with_spec(&source::parse_plan(&text, network)?, target)
         }
     }
 }
 
-fn compare_with_spec(
-    network: &Network,
-    input: &ComparisonInput,
-    target: &AwsTarget,
-) -> Result<EngineComparison, CommandError> {
+fn compare_with_spec(input: &ComparisonInput, target: &AwsTarget) -> Result<EngineComparison, CommandError> {
     if input.side == ComparisonSide::Snapshot {
         return Err(CommandError::usage("a snapshot describes a live cluster, not an engine's plan")
             .hint("compare it with the specification: kvctl verify --from snapshot FILE")
             .hint("or with another file: kvctl compare engines --from FILE --with FILE"));
     }
     let account = target.pinned.as_ref().map(|place| place.account.as_str());
-    let desired = comparison::desired_resources_for_reading(network, &input.reading, account);
+    let network = target.network_for(&input.reading.snapshot.observed);
+    let desired = comparison::desired_resources_for_reading(&network, &input.reading, account);
     Ok(comparison::compare_engines(&desired, &input.reading, input.side))
 }
 

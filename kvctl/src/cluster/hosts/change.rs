@@ -109,7 +109,7 @@ impl HostChange {
     }
 
     /// Stops each leaving node once the ring no longer needs it, then removes kvnode from the reachable hosts and
-    /// the nodes' files from this machine.
+    /// the nodes' files from this machine. Returns whether the data could not be deleted from one of those hosts.
     ///
     /// # Errors
     /// The ring still needs a node, or a command failed on a host. A second call resumes.
@@ -119,7 +119,7 @@ impl HostChange {
         ssh: &Ssh,
         workspace: &AnsibleWorkspace,
         resizer: &RingResizer<'_>,
-    ) -> Result<(), CommandError> {
+    ) -> Result<bool, CommandError> {
         for node in &self.leaving {
             resizer.await_safe_to_stop(&node.name).await?;
             if let Some(host) = self.reachable_host(&node.name) {
@@ -127,13 +127,15 @@ impl HostChange {
             }
         }
 
+        let mut kept = Vec::new();
         if !self.reachable_leaving.is_empty() {
             let scope = DecommissionScope::LeavingHosts;
             let result = decommission::run(session, workspace, &self.reachable_leaving, scope, DEFAULT_TIMEOUT).await;
-            result.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
+            kept = result.map_err(|error| failure::from_ansible(error, RESUME_HINT))?;
         }
 
-        self.forget_leaving_nodes(session)
+        self.forget_leaving_nodes(session)?;
+        Ok(!kept.is_empty())
     }
 
     /// Deletes this machine's files of the leaving nodes, and reports the hosts that could not be cleaned.

@@ -108,12 +108,13 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     }
 
     let is_new_cluster = !target.state.formed;
-    let hosts_changed = run.apply(&mut target, &workspace).await?;
+    let AppliedChange { hosts_changed, has_failed_deletions } = run.apply(&mut target, &workspace).await?;
     let settings_changed = rollout.finish().await?;
     let changed = hosts_changed || is_new_cluster || !resize_plan.is_empty() || settings_changed;
 
     let stale = nodes_needing_restart(&ssh, &target).await;
-    print_report(session, &target, changed, &stale, began)
+    let exit = print_report(session, &target, changed, &stale, began)?;
+    Ok(if has_failed_deletions { Exit::Partial } else { exit })
 }
 
 fn check_local_inputs(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
@@ -249,9 +250,19 @@ struct HostsUpRun<'a> {
     timeout: Option<Duration>,
 }
 
+struct AppliedChange {
+    hosts_changed: bool,
+    /// Whether a host that has left the cluster still has its data.
+    has_failed_deletions: bool,
+}
+
 impl HostsUpRun<'_> {
-    /// Brings all hosts to their desired state. Returns whether Ansible changed anything.
-    async fn apply(&self, target: &mut HostsTarget, workspace: &AnsibleWorkspace) -> Result<bool, CommandError> {
+    /// Brings all hosts to their desired state.
+    async fn apply(
+        &self,
+        target: &mut HostsTarget,
+        workspace: &AnsibleWorkspace,
+    ) -> Result<AppliedChange, CommandError> {
         let mut changed = self.set_up(workspace, self.change.queryable.hosts()).await?.changed();
 
         let progress = self.session.ui.progress();
@@ -261,8 +272,9 @@ impl HostsUpRun<'_> {
 
         // Update the context first, so that no client is sent to a leaving node.
         save_context::save(self.session, target.name().as_str(), target.context())?;
+        let mut has_failed_deletions = false;
         if self.change.has_leaving_hosts() {
-            self.change.retire(self.session, self.ssh, workspace, &resizer).await?;
+            has_failed_deletions = self.change.retire(self.session, self.ssh, workspace, &resizer).await?;
             // Run the playbook again, so that the remaining hosts' firewalls no longer admit the removed ones.
             let inventory = inventory::from_hosts(&target.dir, &target.desired, &target.state);
             let workspace = self.workspace(target, &inventory, RESUME_HINT)?;
@@ -273,7 +285,7 @@ impl HostsUpRun<'_> {
         target.hosts = target.desired.clone();
         target.state.save(&target.dir, &target.hosts)?;
         cluster_state::remove_target_spec(&target.dir)?;
-        Ok(changed)
+        Ok(AppliedChange { hosts_changed: changed, has_failed_deletions })
     }
 
     /// Sets up and starts the nodes of the reachable hosts. `up` must still fail while hosts are absent, so `Ok` holds

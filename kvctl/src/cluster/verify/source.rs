@@ -358,7 +358,7 @@ fn load_snapshot(path: &Path) -> Result<Snapshot, CommandError> {
 /// Pairs a snapshot with the resources that the target should have.
 fn observe_snapshot(target: &aws_target::AwsTarget, snapshot: Snapshot) -> VerifyObservation {
     let account = target.pinned.as_ref().map(|location| location.account.as_str());
-    let desired = desired::resources_for_snapshot(&target.network, account, &snapshot);
+    let desired = desired::resources_for_snapshot(&target.network_for(&snapshot.observed), account, &snapshot);
     VerifyObservation::from_snapshot(snapshot, desired)
 }
 

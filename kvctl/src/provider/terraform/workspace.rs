@@ -19,8 +19,8 @@ use crate::state;
 const VARIABLES: &str = "terraform.tfvars.json";
 /// Variables that hold for one stage of a node change.
 const STAGE_VARIABLES: &str = "stage.auto.tfvars.json";
-/// Release 0.5.0 left its muted alarms in this file, so it must be overwritten before any plan.
-const ALERT_VARIABLES: &str = "alarms.auto.tfvars.json";
+/// Variables that depend on what exists in AWS. Release 0.5.0 left its muted alarms in this file.
+const OBSERVED_VARIABLES: &str = "alarms.auto.tfvars.json";
 const BACKEND: &str = "backend.hcl";
 /// Overrides the S3 backend while the bucket does not exist.
 const LOCAL_BACKEND: &str = "backend_override.tf";
@@ -60,6 +60,14 @@ pub(crate) struct TerraformPlanFile {
     pub changes: TerraformChanges,
 }
 
+impl TerraformPlanFile {
+    /// Returns the variables by name, each with its `value`; null for a plan that was not read.
+    pub(crate) fn variables(&self) -> Value {
+        let mut document: Value = serde_json::from_str(&self.json).unwrap_or_default();
+        document.get_mut("variables").map(Value::take).unwrap_or_default()
+    }
+}
+
 /// A cluster's Terraform working directory.
 #[derive(Debug, Clone)]
 pub(crate) struct TerraformWorkspace {
@@ -87,7 +95,7 @@ impl TerraformWorkspace {
 
         let workspace = Self { dir: dir.to_owned(), binary };
         // By default, the nodes' IAM role may start instances that AWS has retired. The caller can turn that off.
-        workspace.set_start_retired(true)?;
+        workspace.write_observed_variables(&serde_json::json!({ "start_retired": true }))?;
         Ok(workspace)
     }
 
@@ -114,10 +122,9 @@ impl TerraformWorkspace {
         Ok(write_if_changed(&self.dir.join(STAGE_VARIABLES), &format!("{variables:#}\n"))?)
     }
 
-    /// Sets whether the nodes' role may start retired instances, until the next [`TerraformWorkspace::prepare`].
-    pub(crate) fn set_start_retired(&self, is_allowed: bool) -> Result<(), Error> {
-        let variables = serde_json::json!({ "start_retired": is_allowed });
-        Ok(write_if_changed(&self.dir.join(ALERT_VARIABLES), &variables.to_string())?)
+    /// Writes the variables that depend on what exists in AWS, until the next [`TerraformWorkspace::prepare`].
+    pub(crate) fn write_observed_variables(&self, variables: &Value) -> Result<(), Error> {
+        Ok(write_if_changed(&self.dir.join(OBSERVED_VARIABLES), &variables.to_string())?)
     }
 
     /// Stops the load balancer from waiting for the instances, until the next [`TerraformWorkspace::prepare`].

@@ -2,6 +2,7 @@
 
 mod boot;
 pub(crate) mod credentials;
+pub(crate) mod defaults;
 mod dry_runs;
 pub(crate) mod existing_roles;
 mod lifecycle;

@@ -86,13 +86,13 @@ fn backups_and_alerts_are_created_repaired_and_removed_without_nat() {
 }
 
 #[test]
-fn init_switches_backups_on_which_need_a_kvctl_for_the_instances() {
+fn backups_need_a_kvctl_for_the_instances() {
     let Some(bed) = AwsTestBed::start() else { return };
     assert_prints(bed.kvctl("cluster init --provider aws --to -").exits(0), &["\nbackups: \"daily\"", "\n# alerts: "]);
     let (kind, file) = other_architecture();
     std::fs::remove_file(bed.file("bin").join(file)).expect("removed");
-    write_spec(&bed, &format!("backups: daily\ninstance_type: {kind}\n"));
-    run_expecting_refusal(&bed, UP_FILE, Vec::new(), 2, &["needs a kvctl for Linux", file]);
+    write_spec(&bed, &format!("instance_type: {kind}\n"));
+    run_expecting_refusal(&bed, UP_FILE, Vec::new(), 2, &["needs a kvctl for Linux", file, "`backups: off`"]);
 }
 
 #[test]

@@ -90,7 +90,8 @@ fn up_finds_the_printed_aws_specification_unchanged() {
 
     let printed = bed.kvctl("cluster spec").exits(0).stdout.clone();
     fs::write(bed.file("printed.yaml"), &printed).expect("written");
-    assert_no_changes(&bed, bed.kvctl_with("cluster up -f printed.yaml", Vec::new(), 0).exits(0));
+    let run = bed.kvctl_with("cluster up -f printed.yaml", Vec::new(), 0);
+    assert_eq!(bed.proxy.changes_besides_jobs(), [""; 0], "{}", run.exits(0));
 
     // Another machine needs only a file that identifies the cluster.
     bed.delete_state();

@@ -109,6 +109,11 @@ impl FaultProxy {
         self.calls().into_iter().filter(|call| call.mutating).collect()
     }
 
+    /// Returns the actions of [`Self::changes`], except those with which every `up` restores the nodes' backup timers.
+    pub(crate) fn changes_besides_jobs(&self) -> Vec<String> {
+        self.changes().into_iter().filter(|call| !call.may_check_jobs).map(|call| call.action).collect()
+    }
+
     /// Returns how often each rule fired, in rule order.
     pub(crate) fn hits(&self) -> Vec<usize> {
         self.shared.state().rules.hits()
@@ -151,6 +156,7 @@ impl ProxyShared {
         let call = RecordedCall {
             index,
             mutating: call::is_mutating(request, &action),
+            may_check_jobs: call::may_check_jobs(request, &action),
             action,
             access_key: call::access_key(request),
             region: call::region(request),

@@ -140,6 +140,7 @@ mod tests {
             region: String::new(),
             form,
             mutating,
+            may_check_jobs: false,
             began: 0,
             ended: None,
             status: None,

@@ -18,12 +18,11 @@ const VERIFY: &str = "verify all kvstore-dev --provider aws";
 /// The timeout for a killed process to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The mutating calls allowed during adoption. They only set tags or rewrite existing values.
-const HARMLESS_CALLS: [&str; 16] = [
+const HARMLESS_CALLS: [&str; 15] = [
     "AddTags",
     "AddTagsToCertificate",
     "AddTagsToResource",
     "CreateTags",
-    "ImportCertificate",
     "ModifyLoadBalancerAttributes",
     "ModifyTargetGroupAttributes",
     "PUT object",
@@ -96,7 +95,7 @@ fn adoption_round_trip_recreates_nothing() {
     assert!(lab.bed.proxy.changes().is_empty(), "{run}");
     let reported: serde_json::Value = serde_json::from_str(&run.stdout).expect("a document");
     let made = reported["made"].as_array().expect("a list").len();
-    assert_eq!((&reported["imported"], made), (&120.into(), 3), "{run}");
+    assert_eq!((&reported["imported"], made), (&128.into(), 3), "{run}");
     let refused = lab.kvctl("cluster adopt --engine terraform");
     assert!(refused.exits(13).stderr.contains("--yes"), "{refused}");
 

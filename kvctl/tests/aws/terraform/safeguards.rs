@@ -32,7 +32,7 @@ fn terraform_switches_jobs_on_and_off_and_keeps_the_bucket() {
     let Some((_turn, bed)) = bed_with_node_addresses() else { return };
     let Some(lab) = TerraformTestBed::from_bed(bed) else { return };
     let cluster = RunningAwsCluster::start_with_engine("terraform", &lab.bed, |line| lab.command(line));
-    for (keys, expected) in [(GUARDED, ([3, 3], (27, 1))), ("", ([0, 0], (0, 0)))] {
+    for (keys, expected) in [(GUARDED, ([3, 3], (27, 1))), ("backups: off", ([0, 0], (0, 0)))] {
         cluster.write_spec(keys);
         cluster.kvctl(UP_FILE, 0);
         cluster.assert_replaced_one_at_a_time(0);

@@ -16,8 +16,8 @@ use crate::harness::{AwsTestBed, UP};
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
 const VERIFY: &str = "verify all kvstore-dev --provider aws";
-/// Call limit for observing the reference network, which takes 72 calls with the state and the identity lookups.
-const MAX_CALLS: usize = 74;
+/// Call limit for observing the reference network, which takes 79 calls with the state and the identity lookups.
+const MAX_CALLS: usize = 81;
 
 fn deny_rule(actions: &'static str, code: &'static str) -> FaultRule {
     FaultRule {

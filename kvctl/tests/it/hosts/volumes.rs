@@ -53,3 +53,17 @@ fn unmounted_volume_is_neither_lost_nor_deleted() {
     let kept = json!({"node": "a1", "host": "127.0.1.1", "path": "/var/lib/kvnode/data", "reason": "its volume is not mounted"});
     assert_eq!((&down["data_deleted"], &down["data_kept"]), (&json!(false), &json!([kept])));
 }
+
+#[test]
+fn shrink_reports_data_that_it_could_not_delete() {
+    let hosts = FakeHosts::new();
+    let three = fs::read_to_string(hosts.home.path().join("cluster.yaml")).expect("written before");
+    let four = three.replace("[127.0.1.1]", "[127.0.1.1, 127.0.1.2]");
+    fs::write(hosts.home.path().join("four.yaml"), four).expect("written");
+    hosts.exits(0, "cluster up -f four.yaml --timeout 5m");
+
+    create(&[hosts.bin_dir().join("nodes/127.0.1.2/detached")]);
+    let shrunk = hosts.exits(14, "cluster up -f cluster.yaml --yes --timeout 5m");
+    assert!(shrunk.contains("/var/lib/kvnode/data") && shrunk.contains("its volume is not mounted"), "{shrunk}");
+    assert!(hosts.exits(0, "cluster plan").contains("NOTHING TO DO  prod: 0 of 3 hosts"));
+}

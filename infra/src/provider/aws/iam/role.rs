@@ -165,7 +165,9 @@ pub(crate) async fn configure(
     }
 
     if needs_setting(changes, "policies") {
-        set_inline_policies(cx.clients, id, spec).await?;
+        // The plan shows that policy only if it names another VPC.
+        let keeps_vpc_policy = !changes.into_iter().flatten().any(|change| change.from.contains(Role::VPC_POLICY));
+        set_inline_policies(cx.clients, id, spec, keeps_vpc_policy).await?;
     }
     if needs_setting(changes, "managed policies") {
         set_managed_policies(cx.clients, id, spec).await?;
@@ -183,7 +185,7 @@ pub(crate) async fn configure(
 /// # Errors
 /// The call failed. It is safe to retry.
 pub async fn upgrade_role(clients: &AwsClients, upgrade: &RoleUpgrade<'_>) -> Result<(), CloudFailure> {
-    put_inline_policy(clients, upgrade.role, Role::METRICS_POLICY, upgrade.document).await
+    put_inline_policy(clients, upgrade.role, upgrade.policy, &upgrade.document).await
 }
 
 async fn put_inline_policy(clients: &AwsClients, id: &str, name: &str, document: &str) -> Result<(), CloudFailure> {
@@ -192,12 +194,18 @@ async fn put_inline_policy(clients: &AwsClients, id: &str, name: &str, document:
 }
 
 /// Writes the desired inline policies, and removes all others.
-async fn set_inline_policies(clients: &AwsClients, id: &str, spec: &Role) -> Result<(), CloudFailure> {
+async fn set_inline_policies(
+    clients: &AwsClients,
+    id: &str,
+    spec: &Role,
+    keeps_vpc_policy: bool,
+) -> Result<(), CloudFailure> {
     for (name, document) in &spec.policies {
         put_inline_policy(clients, id, name, document).await?;
     }
     let existing = list_inline_policies(clients, id).await?;
-    let undesired = existing.into_iter().filter(|name| !spec.policies.contains_key(name));
+    let stays = |name: &String| spec.policies.contains_key(name) || (keeps_vpc_policy && name == Role::VPC_POLICY);
+    let undesired = existing.into_iter().filter(|name| !stays(name));
     remove_inline_policies(clients, id, undesired).await
 }
 

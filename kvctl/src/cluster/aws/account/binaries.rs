@@ -247,7 +247,7 @@ fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<Ha
     let candidates = kvctl_candidates(session, name, kvnode);
 
     let instances = format!("instances {}", network.draft().instance_type);
-    let mut error_lines = vec![format!("`backups: daily` needs a kvctl for Linux that runs on {instances}")];
+    let mut error_lines = vec![format!("taking daily backups needs a kvctl for Linux that runs on {instances}")];
     // A copy that was downloaded from the cluster is skipped, because the nodes may have a newer kvctl by now.
     let downloaded = Program::Kvctl.download_path(target);
     for path in candidates.into_iter().filter(|path| path.is_file() && *path != downloaded) {
@@ -258,7 +258,8 @@ fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<Ha
     }
     error_lines.dedup();
     Err(CommandError::usage(error_lines.join("\n"))
-        .hint(format!("nothing was changed; put {name} from a release or from `make dist` next to kvctl or in PATH")))
+        .hint(format!("nothing was changed; put {name} from a release or from `make dist` next to kvctl or in PATH"))
+        .hint("to do without backups, set `backups: off` in cluster.yaml"))
 }
 
 /// Returns the paths at which to look for kvctl, whose build for the instances is called `name`. The running kvctl and

@@ -102,7 +102,7 @@ pub(crate) fn record_repairs(target: &AwsTarget, repairs: RepairRecord) -> Resul
 }
 
 /// Returns the digest of the cluster's binary, unless there is none for the instances' architecture.
-pub(super) fn recorded_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
+pub(crate) fn recorded_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
     let DaemonRecord { sha256, is_arm, .. } = load(target)?;
     Ok(if is_arm == target.network.has_arm_processors() { sha256 } else { None })
 }

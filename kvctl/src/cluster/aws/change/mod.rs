@@ -22,7 +22,6 @@ use infra::topology::NodeName;
 
 use self::repair::RepairPlanner;
 use super::account::connection::{AwsConnection, AwsTarget};
-use super::account::markers::load_unfinished;
 use super::account::{failure, volumes};
 use super::nodes::maintenance::{MaintenanceReport, join_names};
 use super::nodes::replace;
@@ -234,15 +233,13 @@ impl<'a> NodeChange<'a> {
 
     /// Fails if nodes would be deleted while they are in the ring, unless the operator accepts the loss.
     fn refuse_dropped_replicas(&self) -> Result<(), CommandError> {
-        let NodeTransition { leaving, origin, .. } = &self.transition;
-        let in_ring: Vec<NodeName> =
-            leaving.iter().filter(|node| !origin.retired.contains(node.as_str())).cloned().collect();
+        let in_ring = &self.preview.with_replicas;
         let Some(why) = self.preview.obstacle.as_ref().filter(|_| !in_ring.is_empty()) else { return Ok(()) };
-        if self.session.accepts_risk || load_unfinished(&self.target.dir).is_first_start {
+        if self.session.accepts_risk {
             return Ok(());
         }
 
-        let message = format!("the data cannot be moved off {}: {why}", join_names(&in_ring));
+        let message = format!("the data cannot be moved off {}: {why}", join_names(in_ring));
         Err(self
             .with_obstacle_hints(CommandError::new(Exit::Refused, message))
             .hint("nothing was changed; to lose the replicas on those nodes, add --accept-outage --accept-risk"))

@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::repair::DiscardedResources;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::cluster::aws::account::markers::load_unfinished;
 use crate::cluster::aws::nodes::maintenance::join_names as names;
 use crate::cluster::ring::resize::ResizePlan;
 
@@ -22,6 +23,9 @@ pub(crate) struct NodeChangePreview {
     pub(super) ring: Option<ResizePlan>,
     /// Nodes that are deleted with their volumes.
     retire: Vec<NodeName>,
+    /// Retiring nodes whose replicas are lost unless the change is applied in stages.
+    #[serde(skip)]
+    pub(super) with_replicas: Vec<NodeName>,
     /// Retiring nodes that are down, and are not started for the change.
     pub(super) abandon: Vec<NodeName>,
     /// The instances and volumes that are deleted first, to repair their nodes.
@@ -51,7 +55,10 @@ impl NodeChangePreview {
         let cost_before = network_before.and_then(|network| monthly_cost(&network));
         let cost_after = monthly_cost(&target.network);
         let (outdated_and_serving, _) = transition.serving_and_idle();
+        let has_served = !load_unfinished(&target.dir).is_first_start;
+        let is_in_ring = |node: &&NodeName| has_served && !transition.origin.retired.contains(node.as_str());
         Self {
+            with_replicas: transition.leaving.iter().filter(is_in_ring).cloned().collect(),
             retire: transition.leaving.clone(),
             replace: outdated_and_serving,
             monthly_difference: cost_after.zip(cost_before).map(|(after, before)| after - before),
@@ -66,8 +73,9 @@ impl fmt::Display for NodeChangePreview {
         if let Some(why_no_stages) = &self.obstacle {
             let text = format!("the change is applied all at once, and the ring is not changed: {why_no_stages}");
             line("at once", text)?;
-            if !self.retire.is_empty() {
-                line("loss", format!("the replicas on {} are not moved; requires --accept-risk", names(&self.retire)))?;
+            if !self.with_replicas.is_empty() {
+                let nodes = names(&self.with_replicas);
+                line("loss", format!("the replicas on {nodes} are not moved; requires --accept-risk"))?;
             }
             return Ok(());
         }

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use infra::apply::{self, ApplyClock, ApplyEvent};
+use infra::apply::{self, ApplyClock, ApplyEvent, ApplyOutcome};
 use infra::plan::Plan;
+use infra::provider::ResourceIds;
 use infra::resource::Kind;
 use kvnode_runtime::clock;
 use parking_lot::Mutex;
@@ -99,7 +100,22 @@ pub(crate) async fn apply_plan(
     timeout: Duration,
     resume: &str,
 ) -> Result<usize, CommandError> {
-    Box::pin(apply_plan_with_wait_flag(command, connected, plan, timeout, resume, &AtomicBool::default())).await
+    let outcome =
+        Box::pin(apply_plan_with_wait_flag(command, connected, plan, timeout, resume, &AtomicBool::default())).await;
+    Ok(outcome?.done.len())
+}
+
+/// Like [`apply_plan`], but returns the ids of the resources.
+pub(crate) async fn apply_plan_for_ids(
+    command: AwsCommand<'_>,
+    connected: &AwsConnection,
+    plan: &Plan,
+    timeout: Duration,
+    resume: &str,
+) -> Result<ResourceIds, CommandError> {
+    let outcome =
+        Box::pin(apply_plan_with_wait_flag(command, connected, plan, timeout, resume, &AtomicBool::default())).await;
+    Ok(outcome?.ids)
 }
 
 /// Like [`apply_plan`], but sets `awaits_targets` while the only work left is to wait for healthy targets.
@@ -110,7 +126,7 @@ pub(crate) async fn apply_plan_with_wait_flag(
     timeout: Duration,
     resume: &str,
     awaits_targets: &AtomicBool,
-) -> Result<usize, CommandError> {
+) -> Result<ApplyOutcome, CommandError> {
     let AwsCommand { session, target, transaction } = command;
     transaction.checkpoint().await?;
 
@@ -151,7 +167,7 @@ pub(crate) async fn apply_plan_with_wait_flag(
     if let Some(error) = failure::from_outcome(&outcome, resume, &target.network) {
         return Err(error);
     }
-    Ok(outcome.done.len())
+    Ok(outcome)
 }
 
 /// Returns the options for one run of a plan, with a fresh random nonce and seed.

@@ -55,13 +55,14 @@ pub(crate) async fn delete_managed_contents(
     released.map_err(|failure| failure::from_call(&failure, &target.network, stage))
 }
 
-/// The lines about a kept bucket in the report of `down`.
-pub(crate) fn render_report(bucket: &str) -> String {
+/// The lines about a kept bucket in the report of `down`. `cli_options` select the region and the profile.
+pub(super) fn render_report(bucket: &str, cli_options: &str) -> String {
     // `aws s3 rb --force` cannot delete old versions, and one request deletes at most 1000.
     let versions = "'{Objects: [Versions, DeleteMarkers][][].{Key: Key, VersionId: VersionId} | [:1000]}'";
+    let bucket_options = format!("{cli_options} --bucket {bucket}");
     format!(
         "\n  kept      bucket {bucket}, which holds backups or other objects; to delete it, repeat until it is gone:\
-         \n            aws s3api delete-objects --bucket {bucket} --delete \"$(aws s3api list-object-versions \
-         --bucket {bucket} --output json --query {versions})\"; aws s3api delete-bucket --bucket {bucket}"
+         \n            aws s3api delete-objects {bucket_options} --delete \"$(aws s3api list-object-versions \
+         {bucket_options} --output json --query {versions})\"; aws s3api delete-bucket {bucket_options}"
     )
 }

@@ -84,6 +84,10 @@ impl Remains {
         text
     }
 
+    pub(crate) fn render_kept_bucket(&self, bucket: &str) -> String {
+        super::kept_bucket::render_report(bucket, &self.snapshots.cli_options)
+    }
+
     fn render_left_volumes(&self) -> String {
         if self.left_volumes.is_empty() {
             return String::new();

@@ -4,6 +4,7 @@
 
 use infra::observed::ObservedCluster;
 use infra::plan::RoleUpgrade;
+use infra::resource::Kind;
 
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::state;
@@ -32,10 +33,30 @@ pub(crate) fn review_cluster(
         session.ui.warn(risk);
     }
 
-    if let Some(RoleUpgrade { role, .. }) = RoleUpgrade::find(&connected.desired, observed) {
-        session.ui.note(format!("`up` also lets the role {role} start retired nodes, if you may change that role"));
+    for upgrade in RoleUpgrade::find(&connected.desired, observed) {
+        let (role, lack) = (upgrade.role, upgrade.describe_lack());
+        session.ui.note(format!("the role {role} {lack}; `up` corrects that, if you may change the role"));
     }
+    note_backup_permission(session, target, connected, observed);
     Ok(())
+}
+
+/// kvctl does not change an existing role, so it says what that needs before the backup bucket is created.
+fn note_backup_permission(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    observed: &ObservedCluster,
+) {
+    let network = &target.network;
+    let Some(profile) = &network.existing().instance_profile else { return };
+    let bucket = network.backup_bucket(&connected.caller.account);
+    if network.has_backups() && !observed.of(Kind::Bucket).any(|found| found.name == bucket) {
+        session.ui.note(format!(
+            "note: for the daily backups, the role of {profile} needs s3:PutObject and s3:ListBucket on {bucket}; to \
+             print all its permissions: kvctl aws policy --role nodes"
+        ));
+    }
 }
 
 /// An incomplete observation does not prove that a cluster is new.

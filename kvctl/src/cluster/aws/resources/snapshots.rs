@@ -18,7 +18,7 @@ pub(crate) struct LeftSnapshots {
     snapshots_unknown: Option<String>,
     /// The options with which the AWS CLI reaches the cluster's region and account.
     #[serde(skip)]
-    cli_options: String,
+    pub(super) cli_options: String,
 }
 
 impl LeftSnapshots {

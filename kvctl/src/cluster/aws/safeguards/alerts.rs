@@ -1,41 +1,17 @@
-//! Upgrades the nodes' role, finds the notices about alerts, and decides whether `down` keeps the topic.
+//! Finds the notices about alerts, and decides whether `down` keeps the topic.
 //!
 //! The alarms themselves are resources of the plan.
 
 use infra::network::Network;
 use infra::observed::{ObservedCluster, ObservedResource};
-use infra::plan::{PlanNote, RoleUpgrade};
-use infra::provider::aws::{TopicProblem, check_topic, has_added_subscriptions, read_alarm_states, upgrade_role};
+use infra::plan::PlanNote;
+use infra::provider::aws::{TopicProblem, check_topic, has_added_subscriptions, read_alarm_states};
 use infra::resource::{Kind, ResourceKey, Spec, Topic};
 
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::nodes::maintenance::{MaintenanceReport, NoticeKind};
 use crate::error::CommandError;
-use crate::session::Session;
-
-/// Lets an older IAM role of the nodes start instances that EC2 has retired. A failure is only a warning, because the
-/// operator may lack the permission to change roles.
-pub(crate) async fn upgrade_nodes_role(session: &Session, network: &Network, connected: &AwsConnection) {
-    // The upgrade concerns only the role that kvctl creates for a cluster with alerts.
-    let has_own_role = network.existing().instance_profile.is_none();
-    let may_need_upgrade = network.has_alerts() && has_own_role;
-    if !may_need_upgrade {
-        return;
-    }
-
-    let attempt = async {
-        let observed = connected.cloud.observe_only(&[Kind::Role], network.cluster(), &connected.desired).await?;
-        let Some(upgrade) = RoleUpgrade::find(&connected.desired, &observed) else { return Ok(()) };
-        upgrade_role(connected.cloud.clients(), &upgrade).await
-    };
-    if let Err(failure) = attempt.await {
-        session.ui.warn(format!(
-            "the nodes' role was not updated, so they cannot start a retired instance: {failure}; run \
-             `kvctl cluster up` once with the policy part `setup`"
-        ));
-    }
-}
 
 /// Adds a notice for each firing alarm, and for a topic that cannot deliver. An older policy may deny the reads.
 pub(crate) async fn add_notices(report: &mut MaintenanceReport, network: &Network, connected: &AwsConnection) {

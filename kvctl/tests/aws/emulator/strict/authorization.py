@@ -96,6 +96,7 @@ def _instance(request: Request) -> tuple[list[list[Statement]], Context]:
     documents = [json.loads(text) for role in roles for text in role.policies.values()]
     caller: Context = {
         "aws:Ec2InstanceSourcePrivateIPv4": [str(association.instance.private_ip)],
+        "aws:Ec2InstanceSourceVpc": [str(association.instance.vpc_id)],
         "ec2:SourceInstanceARN": [request.arn("ec2", f"instance/{request.access_key}")],
     }
     inline = [statement for document in documents for statement in listed(document["Statement"])]

@@ -17,7 +17,7 @@ use crate::cluster::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalE
 use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::progress::pluralize_kind;
 use crate::cluster::aws::resources::remains::Remains;
-use crate::cluster::aws::resources::{kept_bucket, short_plan};
+use crate::cluster::aws::resources::short_plan;
 use crate::cluster::aws::state::AwsCommand;
 use crate::cluster::options::DownOptions;
 use crate::error::CommandError;
@@ -168,7 +168,9 @@ fn render_report(document: &AwsDownReport<'_>) -> String {
         }
         text.push_str(&format!("\n  remove    kvctl cluster down {label} --provider aws --delete-data"));
     }
-    text.extend(kept.get(&Kind::Bucket).into_iter().flatten().map(|bucket| kept_bucket::render_report(bucket)));
+    text.extend(
+        kept.get(&Kind::Bucket).into_iter().flatten().map(|bucket| document.remains.render_kept_bucket(bucket)),
+    );
     text + &document.remains.render()
 }
 

@@ -117,8 +117,8 @@ impl<'a> SdkEngine<'a> {
         // `?` returns only a failed boot. The result of the plan is handled below.
         let applied = boots.monitor_during(async { Ok(work.await) }, |_| only_awaits_targets()).await?;
         match applied {
-            Ok(steps) => {
-                self.steps_done.update(|done| done + steps);
+            Ok(outcome) => {
+                self.steps_done.update(|done| done + outcome.done.len());
                 Ok(())
             }
             Err(error) if only_awaits_targets() => {

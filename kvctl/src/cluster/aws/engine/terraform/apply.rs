@@ -2,51 +2,48 @@
 //!
 //! Terraform cannot continue a plan, so a workaround plans again. The new plan may change only confirmed resources.
 
-use std::time::Duration;
-
 use infra::observed::ObservedCluster;
 use infra::plan::{Plan, PlanStep, StepAction};
 use infra::resource::Kind;
-use infra::terraform::{ChangeAction, Diagnostic, DiagnosticSeverity, TerraformResourceChange};
+use infra::terraform::{ChangeAction, TerraformResourceChange, certificate};
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
 
 use super::alarms;
 use super::driver::{StateSource, TerraformDriver};
+use super::passing_failure::{DEFAULT_GROUP_TYPE, PassingFailure};
 use crate::cluster::aws::account::failure::{self, CommandStage};
 use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::resources::observe::{self, ObservedPlan};
 use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::terraform::{Error, TerraformPlanFile};
+use crate::provider::terraform::TerraformPlanFile;
 
 const COMMAND: &str = "kvctl cluster up --engine terraform";
 /// The stage for errors that occur after the first change.
 pub(super) const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
-/// The provider tags this resource and at once revokes its rules, which the policy allows only with that tag.
-const DEFAULT_GROUP_TYPE: &str = "aws_default_security_group";
-/// IAM may see a tag on an existing resource late. EC2 promises immediate effect only for tags set at creation.
-const TAG_PROPAGATION: Duration = Duration::from_secs(30);
 
 /// Terraform's plan, and the steps that kvctl takes before it.
 pub(crate) struct TerraformPlan {
     pub(super) file: TerraformPlanFile,
-    /// See [`instance_repairs`]. A saved plan has none.
+    /// See [`instance_repairs`], of which a saved plan has none, and [`certificate::is_prepared_by`].
     pub(super) repairs: Option<Plan>,
+    /// The certificates that kvctl deletes after Terraform's run.
+    pub(super) deletions: Option<Plan>,
     /// See [`alarms::with_warm_up`]. A saved plan has none.
     pub(super) alarms: Option<Plan>,
     /// See [`infra::terraform::find_replaced_by_hand`] and [`super::exchanged_volumes`].
     pub(super) stale_addresses: Vec<String>,
     /// The nodes whose instances the plan replaces.
     pub(super) outdated: Vec<NodeName>,
-    /// A saved plan is applied exactly or not at all.
+    /// A saved plan is applied exactly or not at all, apart from the ARN of a certificate that it has yet to get.
     pub(super) is_saved: bool,
 }
 
 impl TerraformPlan {
     /// Makes Terraform's plan, and selects from the SDK's `current` plan the steps that kvctl must take itself: repairs
-    /// of instances, and alarms that Terraform cannot configure.
+    /// of instances, the imported certificate, and alarms that Terraform cannot configure.
     pub(super) async fn create(
         driver: &TerraformDriver<'_>,
         current: &ObservedPlan,
@@ -65,17 +62,40 @@ impl TerraformPlan {
         source: StateSource,
     ) -> Result<Self, CommandError> {
         let (file, stale_addresses) = driver.plan_desired(observed, outdated, source).await?;
-        let repairs = independent_steps(steps, instance_repairs(steps, outdated));
+        let mut repairs = instance_repairs(steps, outdated);
+        repairs.extend(select_steps(steps, certificate::is_prepared_by));
+        let repairs = independent_steps(steps, repairs);
+        let deletions = independent_steps(steps, select_steps(steps, certificate::is_deleted_by));
         let alarms = independent_steps(steps, alarms::with_warm_up(steps, &file.changes));
-        Ok(Self { file, repairs, alarms, stale_addresses, outdated: outdated.to_vec(), is_saved: false })
+        Ok(Self { file, repairs, deletions, alarms, stale_addresses, outdated: outdated.to_vec(), is_saved: false })
+    }
+
+    /// Wraps a saved plan. kvctl takes steps of its own only if that lacks the certificate's ARN.
+    pub(super) fn of_saved(file: TerraformPlanFile, steps: &Plan, outdated: &[NodeName]) -> Self {
+        let lacks_arn = certificate::has_placeholder(&file.variables());
+        let own_steps = |is_chosen| independent_steps(steps, select_steps(steps, is_chosen)).filter(|_| lacks_arn);
+        Self {
+            repairs: own_steps(certificate::is_prepared_by),
+            deletions: own_steps(certificate::is_deleted_by),
+            file,
+            alarms: None,
+            stale_addresses: Vec::new(),
+            outdated: outdated.to_vec(),
+            is_saved: true,
+        }
+    }
+
+    /// Returns the steps of kvctl that Terraform's plan does not show.
+    pub(super) fn own_steps(&self) -> impl Iterator<Item = &Plan> {
+        self.repairs.iter().chain(&self.deletions)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.file.changes.is_empty() && self.repairs.is_none()
+        self.file.changes.is_empty() && self.own_steps().next().is_none()
     }
 }
 
-/// Writes tokens, repairs instances and creates alarms through the SDK, corrects the state, and then runs Terraform.
+/// Writes tokens and takes kvctl's own steps through the SDK, corrects the state, and then runs Terraform.
 pub(super) async fn run(
     command: AwsCommand<'_>,
     driver: &TerraformDriver<'_>,
@@ -85,13 +105,14 @@ pub(super) async fn run(
 
     // The repairs come first, because a load balancer registers only running instances.
     for steps in plan.repairs.iter().chain(&plan.alarms) {
-        apply_plan(command, &driver.connected, steps, driver.time_left(), COMMAND).await?;
+        super::certificate::apply_steps(command, driver, steps, COMMAND).await?;
     }
     if !plan.stale_addresses.is_empty() {
         // These resources were recreated by hand. Once the old ones leave the state, a new plan imports the new ones.
         driver.state_rm(command.transaction, &plan.stale_addresses).await?;
     }
     let mut needs_new_plan = plan.repairs.is_some() || plan.alarms.is_some() || !plan.stale_addresses.is_empty();
+    needs_new_plan |= certificate::has_placeholder(&plan.file.variables());
 
     // Terraform would create a tainted resource's successor first, which AWS refuses as a duplicate. Untainting avoids
     // that, but needs a new plan, and a saved plan must be applied as it is.
@@ -108,7 +129,35 @@ pub(super) async fn run(
         &plan.file
     };
 
-    apply_retrying_late_tag(command, driver, planned, plan.is_saved).await
+    if plan.is_saved && needs_new_plan {
+        refuse_stale_plan(&plan.file, planned)?;
+    }
+
+    Box::pin(apply_with_retries(command, driver, planned, plan.is_saved)).await?;
+    if certificate::is_forgotten_by(&planned.changes) {
+        super::certificate::warn_of_old_versions(command.session);
+    }
+
+    // ACM deletes a certificate only once the listener has let go of it.
+    if let Some(deletions) = &plan.deletions {
+        apply_plan(command, &driver.connected, deletions, driver.time_left(), COMMAND).await?;
+    }
+    Ok(())
+}
+
+/// Fails unless the `new` plan is the `saved` one with the certificate's real ARN.
+fn refuse_stale_plan(saved: &TerraformPlanFile, new: &TerraformPlanFile) -> Result<(), CommandError> {
+    let mut variables = new.variables();
+    variables["certificate_arn"] = saved.variables()["certificate_arn"].take();
+    if variables == saved.variables() && new.changes == saved.changes {
+        return Ok(());
+    }
+    Err(CommandError::new(Exit::Refused, "the cluster or its specification has changed since the plan was saved")
+        .hint("the plan was not applied; plan again: kvctl cluster plan"))
+}
+
+fn select_steps(plan: &Plan, is_chosen: fn(&PlanStep) -> bool) -> Vec<PlanStep> {
+    plan.steps.iter().filter(|step| is_chosen(step)).cloned().collect()
 }
 
 /// A long token list spans several parameters. Terraform writes only the first, so kvctl writes the others.
@@ -117,29 +166,37 @@ async fn write_remaining_token_parts(driver: &TerraformDriver<'_>) -> Result<(),
     written.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))
 }
 
-/// Applies `planned`, with one retry for a race in EC2: Terraform tags the default security group and at once revokes
-/// its rules, which IAM denies until the tag is visible. A saved plan is not retried.
-async fn apply_retrying_late_tag(
+/// Applies `planned`, and plans and applies the rest after a [`PassingFailure`]. A saved plan is not retried.
+async fn apply_with_retries(
     command: AwsCommand<'_>,
     driver: &TerraformDriver<'_>,
     planned: &TerraformPlanFile,
     is_saved: bool,
 ) -> Result<(), CommandError> {
-    let mut is_tag_late = false;
-    let applied = driver.apply(command.transaction, "apply", planned, |error| is_tag_late = is_late_tag(error)).await;
-    if !is_tag_late || driver.session.interruption.is_requested() {
-        return applied;
-    }
+    let mut rest = planned.clone();
+    let mut earlier_failures = Vec::new();
+    loop {
+        let mut passing = None;
+        let applied =
+            driver.apply(command.transaction, "apply", &rest, |error| passing = PassingFailure::of(error)).await;
+        let Some(failure) = passing.filter(|_| !driver.session.interruption.is_requested()) else { return applied };
 
-    let explanation = "EC2 may not have applied the new tag of the VPC's default group yet";
-    if is_saved {
-        return applied.map_err(|error| error.hint(format!("{explanation}; a new plan continues")));
+        let Some(delay) = failure.delays().get(earlier_failures.iter().filter(|one| **one == failure).count()) else {
+            return applied;
+        };
+        if is_saved {
+            return applied.map_err(|error| error.hint(format!("{}; a new plan continues", failure.explanation())));
+        }
+        earlier_failures.push(failure);
+
+        driver.session.ui.note(format!("{}; trying again", failure.explanation()));
+        tokio::select! {
+            () = clock::sleep(delay.div_f64(driver.session.settings.aws.haste)) => {}
+            _ = driver.session.interruption.wait() => return applied,
+        }
+        let no_replacements = &[];
+        rest = Box::pin(plan_again(driver, planned, no_replacements, &[])).await?;
     }
-    driver.session.ui.note(format!("{explanation}; trying again"));
-    clock::sleep(TAG_PROPAGATION.div_f64(driver.session.settings.aws.haste)).await;
-    let no_replacements = &[];
-    let rest = Box::pin(plan_again(driver, planned, no_replacements, &[])).await?;
-    driver.apply(command.transaction, "apply", &rest, |_error| ()).await
 }
 
 /// Returns a plan that runs these `steps` of `plan` in any order, or `None` if there are none.
@@ -166,19 +223,6 @@ fn instance_repairs(plan: &Plan, outdated: &[NodeName]) -> Vec<PlanStep> {
     steps
 }
 
-/// Whether the apply failed only because revoking the default security group's rules was denied. The IAM policy allows
-/// that only with the group's new tag, which EC2 may apply late.
-fn is_late_tag(error: &Error) -> bool {
-    let Error::Failed { diagnostics, .. } = error else { return false };
-    let is_denied_revocation = |diagnostic: &Diagnostic| {
-        diagnostic.address.as_ref().is_some_and(|address| address.contains(DEFAULT_GROUP_TYPE))
-            && ["RevokeSecurityGroup", "UnauthorizedOperation"].iter().all(|word| diagnostic.summary.contains(word))
-    };
-    let mut errors =
-        diagnostics.iter().filter(|diagnostic| diagnostic.severity == DiagnosticSeverity::Error).peekable();
-    errors.peek().is_some() && errors.all(is_denied_revocation)
-}
-
 /// Makes a new plan that replaces the instances of `outdated`. Fails if it goes beyond the `confirmed` one, except
 /// to import `stale_addresses`.
 async fn plan_again(
@@ -189,6 +233,11 @@ async fn plan_again(
 ) -> Result<TerraformPlanFile, CommandError> {
     let observed = observe::read_resources(driver.target, &driver.connected, AFTER_CHANGES).await?;
     let (planned, _) = driver.plan_desired(&observed, outdated, StateSource::Bucket).await?;
+
+    if certificate::has_placeholder(&planned.variables()) {
+        let message = "the load balancer's certificate has disappeared since the plan was shown";
+        return Err(CommandError::new(Exit::Partial, message).hint(AFTER_CHANGES.hint()));
+    }
 
     let is_confirmed = |change: &TerraformResourceChange| {
         // A confirmed resource may get another action if that deletes nothing. Even a replacement of the default

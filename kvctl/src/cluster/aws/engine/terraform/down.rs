@@ -24,7 +24,7 @@ use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
 use crate::cluster::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
 use crate::cluster::aws::resources::overview::print_result;
 use crate::cluster::aws::resources::remains::Remains;
-use crate::cluster::aws::resources::{kept_bucket, short_plan};
+use crate::cluster::aws::resources::short_plan;
 use crate::cluster::aws::state::{AwsCommand, Transaction};
 use crate::cluster::options::DownOptions;
 use crate::error::CommandError;
@@ -275,7 +275,7 @@ async fn destroy(
     if planned.changes.is_empty() { Ok(()) } else { driver.apply(transaction, "destroy", &planned, |_error| ()).await }
 }
 
-/// Deletes all versions of the cluster's Terraform state, because old ones hold the load balancer's key.
+/// Deletes all versions of the cluster's Terraform state, because those of release 0.8.0 hold a private key.
 async fn delete_remote_state(driver: &TerraformDriver<'_>) -> Result<(), CommandError> {
     if let Some(lock) = driver.state_lock().await? {
         return Err(failure::state_locked_error(&lock));
@@ -296,7 +296,7 @@ fn render_report(document: &TerraformDownReport<'_>, label: &str) -> String {
         // A cluster in another region or account may have the same name, but never the same label.
         text.push_str(&format!("\n  remove    kvctl cluster down {label} --engine terraform --delete-data"));
     }
-    text.extend(document.kept_buckets.iter().map(|bucket| kept_bucket::render_report(bucket)));
+    text.extend(document.kept_buckets.iter().map(|bucket| document.remains.render_kept_bucket(bucket)));
     text.extend(document.kept_topic.iter().map(|name| format!("\n  kept      1 topic: {name}")));
     text + &document.remains.render()
 }

@@ -8,13 +8,15 @@ use std::time::{Duration, Instant};
 use infra::observed::ObservedCluster;
 use infra::plan::{ResourceComparison, RoleUpgrade, is_machine_of};
 use infra::provider::aws::{StateBucket, StateBucketStatus};
-use infra::terraform::{LockInfo, MAX_LOCK_BYTES, RepairScope, StateBackend};
+use infra::resource::Role;
+use infra::terraform::{LockInfo, MAX_LOCK_BYTES, RepairScope, StateBackend, certificate};
 use infra::topology::NodeName;
 use kvnode_runtime::clock;
+use parking_lot::Mutex;
 
 use super::progress::TerraformDisplay;
 use super::variables::{self, MissingSecrets};
-use super::{balancer_key, exchanged_volumes, failure, state_file, validation_record};
+use super::{exchanged_volumes, failure, state_file, validation_record};
 use crate::cluster::aws::account::binaries::BinarySelector;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::cluster::aws::account::failure::{self as aws_failure, CommandStage};
@@ -90,6 +92,8 @@ pub(crate) struct TerraformDriver<'a> {
     pub(super) bucket: StateBucket,
     /// Limits every plan of the desired resources.
     pub(super) repair_scope: Option<RepairScope>,
+    /// The ARN of the certificate that this run has imported.
+    pub(super) imported_certificate: Mutex<Option<String>>,
     pub(super) began: Instant,
     deadline: Instant,
     /// `None` in a stage of a command that already holds the lock.
@@ -152,8 +156,6 @@ impl<'a> TerraformDriver<'a> {
             // The policy requires TLS, so it would lock out a plain HTTP endpoint.
             policy: if is_plain_http { None } else { Some(backend.policy()) },
         };
-        // Every plan needs the load balancer's key. A machine that has lost it gets it back from Terraform's state.
-        Box::pin(balancer_key::recover(target, &connected, &bucket, &backend.key)).await?;
 
         let dir = target.dir.root().join(WORKSPACE_DIR);
         let s3_path_style = endpoint.is_some();
@@ -172,6 +174,7 @@ impl<'a> TerraformDriver<'a> {
             backend,
             bucket,
             repair_scope: None,
+            imported_certificate: Mutex::default(),
             began,
             deadline,
             _lock: lock,
@@ -261,6 +264,38 @@ impl<'a> TerraformDriver<'a> {
         self.with_progress("plan", NO_RESOURCE_COUNT, async |control| self.workspace.plan(mode, control).await).await
     }
 
+    /// Writes the variables and blocks that depend on what exists in AWS, and on the addresses in the `state`.
+    ///
+    /// # Errors
+    /// The directory cannot be written.
+    pub(super) fn adapt_to_cluster(&self, observed: &ObservedCluster, state: &[String]) -> Result<(), CommandError> {
+        let network = &self.target.network;
+        let desired = self.connected.managed_resources();
+
+        // Terraform must not upgrade an older role of the nodes, because the operator may not be allowed to change it.
+        let upgrades = RoleUpgrade::find(&desired, observed);
+        let is_current = |policy: &str| upgrades.iter().all(|upgrade| upgrade.policy != policy);
+        let mut variables = serde_json::json!({
+            "start_retired": is_current(Role::METRICS_POLICY),
+            "keys_only_in_vpc": is_current(Role::VPC_POLICY),
+        });
+
+        let listed = || certificate::find_arn(&ResourceComparison::of(&desired, observed)).map(str::to_owned);
+        if let Some(arn) = self.imported_certificate.lock().clone().or_else(listed) {
+            variables["certificate_arn"] = arn.into();
+        }
+
+        // Obsolete DNS validation records leave the state without being deleted, as other certificates may need them.
+        let records = validation_record::forget_others(state, validation_record::desired_key(&desired).as_deref());
+        let blocks = records + &certificate::render_blocks(network, state);
+
+        let failed = |error: crate::provider::terraform::Error| failure::from_terraform(&error, "plan");
+        // An existing backup bucket stays even if backups are now off.
+        self.workspace.keep_backup_bucket(state).map_err(failed)?;
+        self.workspace.write_observed_variables(&variables).map_err(failed)?;
+        self.workspace.write_removals(&blocks).map_err(failed)
+    }
+
     /// Plans the desired resources, importing those that exist but are not in the state. The instances of `outdated`
     /// are replaced. Also returns the addresses of resources that were recreated by hand, which must leave the state.
     ///
@@ -277,16 +312,7 @@ impl<'a> TerraformDriver<'a> {
         let compared = ResourceComparison::of(&desired, observed);
         let state = if source == StateSource::Bucket { self.state_list().await? } else { Vec::new() };
 
-        // An existing backup bucket stays even if backups are now off.
-        self.workspace.keep_backup_bucket(&state).map_err(failed)?;
-        // An older role of the nodes lacks the permission to start instances that EC2 has retired. Terraform must not
-        // add it, because the operator may not be allowed to change a role.
-        let is_role_current = RoleUpgrade::find(&desired, observed).is_none();
-        self.workspace.set_start_retired(is_role_current).map_err(failed)?;
-
-        // Obsolete DNS validation records leave the state without being deleted, as other certificates may need them.
-        let removals = validation_record::forget_others(&state, validation_record::desired_key(&desired).as_deref());
-        self.workspace.write_removals(&removals).map_err(failed)?;
+        self.adapt_to_cluster(observed, &state)?;
         let missing_from_state = infra::terraform::find_orphans(&compared, &state);
         self.workspace.write_imports(&missing_from_state).map_err(failed)?;
 
@@ -354,7 +380,7 @@ impl<'a> TerraformDriver<'a> {
         if path.exists() {
             self.session.ui.warn(format!(
                 "warning: Terraform could not save a state in S3, and has left it in {}\n         the next run finds \
-                 the resources without it; delete the file afterwards, because it holds secrets",
+                 the resources without it, and you can then delete the file",
                 path.display()
             ));
         }

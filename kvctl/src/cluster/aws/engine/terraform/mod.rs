@@ -6,13 +6,14 @@
 pub(crate) mod adopt;
 mod alarms;
 mod apply;
-mod balancer_key;
 pub(crate) mod bootstrap;
+mod certificate;
 pub(crate) mod down;
 pub(crate) mod driver;
 mod exchanged_volumes;
 mod failure;
 mod output;
+mod passing_failure;
 pub(crate) mod plan;
 pub(crate) mod preview;
 mod progress;

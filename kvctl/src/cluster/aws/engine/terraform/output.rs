@@ -36,7 +36,7 @@ struct TerraformPlanReport<'a> {
     cost: CostEstimate,
     changes: &'a [TerraformResourceChange],
     /// The steps that kvctl takes itself.
-    repairs: &'a [PlanStep],
+    repairs: Vec<&'a PlanStep>,
     nodes: Option<&'a NodeChangePreview>,
     #[serde(skip_serializing_if = "SettingsPlan::is_empty")]
     node_settings: &'a SettingsPlan,
@@ -94,13 +94,13 @@ pub(super) fn render_plan(
     let bucket = render_bucket_step(driver, bucket_status).map(|step| step + "\n").unwrap_or_default();
     let is_short = driver.session.ui.is_short(stream);
     let mut text = if is_short {
-        let repairs = plan.repairs.as_ref().map(short_plan::render_steps).unwrap_or_default();
+        let repairs: String = plan.own_steps().map(short_plan::render_steps).collect();
         let listing = format!("{}{repairs}{}", bucket.trim_start(), render_short_changes(changes));
         short_plan::with_verdict(&headline, &listing)
     } else {
         let created = changes.changes.iter().filter(|change| change.deed == ChangeAction::Create);
         let summary = overview::render_creations(created.map(|change| &change.kind), |kind, _| kind.clone());
-        let repairs = plan.repairs.as_ref().map(Plan::listing).unwrap_or_default();
+        let repairs: String = plan.own_steps().map(Plan::listing).collect();
         format!("{headline}\n{summary}{bucket}{repairs}{}", changes.listing())
     };
 
@@ -176,7 +176,7 @@ pub(super) fn print_plan(
         state_bucket_lacks: missing_bucket_settings(bucket_status),
         cost: pricing::estimate(driver.target.network.region(), driver.connected.desired.iter()),
         changes: &plan.file.changes.changes,
-        repairs: plan.repairs.as_ref().map_or(&[], |repairs| &repairs.steps),
+        repairs: plan.own_steps().flat_map(|own| &own.steps).collect(),
         nodes: pending.nodes.preview(),
         node_settings: &pending.settings,
         state: pending.state,

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use certificates::write_private;
 use infra::terraform::{
-    ArtifactFile, CertificateFiles, StateBackend, TerraformEvent, TerraformInputs, build_variables, secret_paths,
+    ArtifactFile, CertificateFiles, CertificateInput, StateBackend, TerraformEvent, TerraformInputs, build_variables,
+    secret_paths,
 };
 use kvnode_runtime::clock;
 use serde_json::Value;
@@ -80,8 +81,11 @@ fn placeholder_variables(target: &AwsTarget, account: Option<&str>, dir: &Path) 
         account: account.unwrap_or_default().to_owned(),
         artifact: ArtifactFile { path: path.clone(), sha256 },
         secrets: secret_paths(&target.network).into_iter().map(|secret| (secret, path.clone())).collect(),
-        secrets_version: 1,
-        certificate: CertificateFiles { certificate: path.clone(), key: path.clone(), chain: path },
+        certificate: CertificateInput::Files(CertificateFiles {
+            certificate: path.clone(),
+            key: path.clone(),
+            chain: path,
+        }),
         s3_path_style: false,
     };
 

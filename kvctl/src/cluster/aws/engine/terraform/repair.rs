@@ -33,6 +33,7 @@ pub(crate) async fn run(
     let aws_has_secrets = true;
     driver.write_variables(aws_has_secrets)?;
     driver.init(StateSource::Bucket).await?;
+    super::certificate::forget(command, &driver).await?;
 
     let replaced = repairs.actions.iter().filter(|(_, action)| **action == RepairAction::Replace);
     let replaced: Vec<NodeName> = replaced.map(|(node, _)| node.clone()).collect();

@@ -65,14 +65,7 @@ impl<'a> TerraformEngine<'a> {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let file = self.driver.workspace.show(&path).await.map_err(|error| failure::from_terraform(&error, "show"))?;
         refuse_other_cluster(&file, self.command.target.name.as_str(), &path)?;
-        Ok(TerraformPlan {
-            file,
-            repairs: None,
-            alarms: None,
-            stale_addresses: Vec::new(),
-            outdated: Vec::new(),
-            is_saved: true,
-        })
+        Ok(TerraformPlan::of_saved(file, &pending.resources.plan, pending.nodes.outdated()))
     }
 
     /// Names the differences early if `up` is about to wait. One of them, such as an ACL entry that denies health
@@ -205,11 +198,8 @@ fn describe_difference(step: &PlanStep) -> String {
 /// Refuses another cluster's saved plan. A plan embeds its state's location, so it would change that cluster.
 fn refuse_other_cluster(planned: &TerraformPlanFile, cluster: &str, path: &Path) -> Result<(), CommandError> {
     // A plan that cannot be parsed names no cluster, so it is refused too.
-    let document: serde_json::Value = serde_json::from_str(&planned.json).unwrap_or_default();
-    let variable = |name: &str| {
-        let value = document.pointer(&format!("/variables/{name}/value"));
-        value.and_then(serde_json::Value::as_str).unwrap_or_default().to_owned()
-    };
+    let variables = planned.variables();
+    let variable = |name: &str| variables[name]["value"].as_str().unwrap_or_default();
     let plan_cluster = format!("{}-{}", variable("project"), variable("environment"));
     if plan_cluster == cluster {
         return Ok(());

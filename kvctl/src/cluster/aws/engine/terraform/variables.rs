@@ -1,15 +1,16 @@
 //! Builds a cluster's Terraform variables, and prints them for `kvctl terraform vars`.
 //!
-//! Secrets appear only as file paths, with a version number that changes when their content does.
+//! Secrets appear only as file paths.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use certificates::write_private;
-use infra::terraform::{ArtifactFile, CertificateFiles, TerraformInputs, build_variables, secret_paths};
+use infra::terraform::{
+    ArtifactFile, CertificateFiles, CertificateInput, TerraformInputs, build_variables, certificate, secret_paths,
+};
 use kvnode_runtime::clock;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 use crate::cluster::aws::account::binaries::HashedBinary;
 use crate::cluster::aws::account::connection::{AwsConnection, AwsTarget};
@@ -21,22 +22,14 @@ use crate::exit_code::Exit;
 use crate::provider::aws::material;
 use crate::provider::digest;
 use crate::session::Session;
-use crate::state::{ClusterDir, read_bounded, rotation, secrets};
-
-/// Size limit in bytes of a secret that is read for hashing.
-const MAX_SECRET_BYTES: u64 = 256 * 1024;
-/// Digest bytes used for the secrets' version number: as many as a double holds exactly.
-const VERSION_BYTES: usize = 6;
-
-/// The secrets' version number while one of their files is missing.
-const INCOMPLETE_SECRETS_VERSION: u64 = 1;
+use crate::state::{ClusterDir, rotation, secrets};
 
 /// The handling of missing secret files.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum MissingSecrets<'a> {
     /// Create the missing secret files, unless AWS already holds copies.
     Create { aws_has_secrets: bool },
-    /// Use the secret files' paths even though the files are missing.
+    /// Use the secret files' paths even though the files are missing, for Terraform that is run by hand.
     KeepPath,
     /// Use this placeholder instead. A destroy plan needs readable files but ignores their content.
     Placeholder(&'a Path),
@@ -101,19 +94,12 @@ pub(super) fn build(
         // Terraform gets only the first part of a long token list. kvctl writes the other parts itself.
         files_by_parameter.insert("tokens".to_owned(), material::first_tokens_file(dir)?);
     }
-    let secrets_version = version_of_secrets(&files_by_parameter)?;
 
-    let balancer = secrets::balancer_files(dir);
     let inputs = TerraformInputs {
         account: connected.caller.account.clone(),
         artifact: kvnode_artifact(connected, missing)?,
         secrets: files_by_parameter.iter().map(|(parameter, file)| (parameter.clone(), path_string(file))).collect(),
-        secrets_version,
-        certificate: CertificateFiles {
-            certificate: path_string(&or_placeholder(balancer.certificate)),
-            key: path_string(&or_placeholder(balancer.key)),
-            chain: path_string(&or_placeholder(rotation::issuer_file(dir))),
-        },
+        certificate: certificate_input(target, connected, missing),
         s3_path_style: session.settings.aws.endpoint.is_some(),
     };
     let mut variables = build_variables(network, &inputs);
@@ -133,6 +119,21 @@ pub(super) fn build(
     Ok(variables)
 }
 
+/// Terraform that is run by hand imports the files. Otherwise the driver gives the real ARN, once it knows that.
+fn certificate_input(target: &AwsTarget, connected: &AwsConnection, missing: MissingSecrets<'_>) -> CertificateInput {
+    let is_run_by_hand = matches!(missing, MissingSecrets::KeepPath);
+    if !is_run_by_hand {
+        return CertificateInput::Arn(certificate::placeholder_arn(&target.network, &connected.caller.account));
+    }
+
+    let files = secrets::balancer_files(&target.dir);
+    CertificateInput::Files(CertificateFiles {
+        certificate: path_string(&files.certificate),
+        key: path_string(&files.key),
+        chain: path_string(&rotation::issuer_file(&target.dir)),
+    })
+}
+
 fn kvnode_artifact(connected: &AwsConnection, missing: MissingSecrets<'_>) -> Result<ArtifactFile, CommandError> {
     let (path, sha256) = &connected.binary;
     match missing {
@@ -145,35 +146,4 @@ fn kvnode_artifact(connected: &AwsConnection, missing: MissingSecrets<'_>) -> Re
 
 fn path_string(path: &Path) -> String {
     path.to_string_lossy().into_owned()
-}
-
-/// Returns the first bytes of a hash over all secrets as a number. If a file is missing, the number is fixed.
-fn version_of_secrets(files_by_parameter: &BTreeMap<String, PathBuf>) -> Result<u64, CommandError> {
-    let mut hash = Sha256::new();
-    for (parameter, file) in files_by_parameter {
-        let Some(bytes) = read_bounded(file, MAX_SECRET_BYTES)? else { return Ok(INCOMPLETE_SECRETS_VERSION) };
-        hash.update(parameter.as_bytes());
-        hash.update(Sha256::digest(&bytes));
-    }
-    Ok(hash.finalize().iter().take(VERSION_BYTES).fold(0, |number, byte| (number << 8) | u64::from(*byte)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn version_changes_with_secret_content() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let paths: BTreeMap<String, PathBuf> = ["a", "b"].map(|name| (name.to_owned(), dir.path().join(name))).into();
-        assert_eq!(version_of_secrets(&paths).expect("readable"), 1);
-        let put = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
-        put("a", "1");
-        put("b", "2");
-        let first = version_of_secrets(&paths).expect("readable");
-        assert!(first > 1 && first < 1 << 48, "{first}");
-        assert_eq!(version_of_secrets(&paths).expect("readable"), first);
-        put("b", "3");
-        assert_ne!(version_of_secrets(&paths).expect("readable"), first);
-    }
 }

@@ -3,14 +3,17 @@
 //! A plan that does more than take over is refused before any change, with all its offending steps. The import blocks
 //! are always removed at the end.
 
+use infra::plan::Plan;
 use infra::provider::aws::StateBucketStatus;
-use infra::terraform::{TERRAFORM, Takeover, plan_move_to_terraform};
+use infra::terraform::{TERRAFORM, Takeover, certificate, plan_move_to_terraform};
 
 use super::facts::{AdoptionFacts, refusal_error, save_engine};
 use super::output::{self, AdoptionCounts};
 use crate::cluster::aws::account::failure::CommandStage;
+use crate::cluster::aws::engine::terraform::certificate::warn_of_old_versions;
 use crate::cluster::aws::engine::terraform::driver::{StateSource, TerraformDriver};
 use crate::cluster::aws::engine::terraform::failure;
+use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::resources::observe;
 use crate::cluster::aws::state::AwsCommand;
 use crate::context::AwsEngine;
@@ -67,6 +70,13 @@ async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_ru
             _ => create_bucket_and_replan(driver, &shown).await?,
         };
 
+        // The certificate stays outside Terraform's state, so kvctl changes its tag.
+        let retagging = Plan::between_as(TERRAFORM, &driver.connected.managed_resources(), &facts.observed);
+        let retagging = Plan { blockers: Vec::new(), ..retagging.filtered(certificate::is_prepared_by) };
+        if !retagging.is_empty() {
+            apply_plan(command, &driver.connected, &retagging, driver.time_left(), COMMAND).await?;
+        }
+
         let step_count = changed.len() + created.len();
         // From here on, the first Ctrl-C lets Terraform finish its running operations.
         driver.session.interruption.end_orderly();
@@ -74,6 +84,9 @@ async fn hand_over(command: AwsCommand<'_>, driver: &TerraformDriver<'_>, dry_ru
             driver.workspace.apply(&to_apply.planned.file, control).await
         });
         apply.await?;
+        if certificate::is_forgotten_by(&to_apply.planned.changes) {
+            warn_of_old_versions(driver.session);
+        }
         verify_takeover(command, driver).await?;
     }
 
@@ -97,6 +110,7 @@ async fn plan(
     if source == StateSource::Empty {
         driver.init(source).await?;
     }
+    driver.adapt_to_cluster(&facts.observed, &Vec::from_iter(facts.state_addresses.iter().cloned()))?;
     driver.workspace.write_imports(&imports).map_err(|error| failure::from_terraform(&error, "plan"))?;
 
     let planned = driver.plan(PlanMode::Everything).await?;
