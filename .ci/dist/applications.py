@@ -126,19 +126,16 @@ def check_unwritable_volumes(host: ContainerHost) -> None:
 
 def check_tokens(project: Project) -> None:
     step("a token is added and revoked as in the manual")
-    [(service, line)] = re.findall(r"^docker compose run --rm (\S+) (make-token .*)", MANUAL, re.M)
-    [script] = re.findall(r"busybox sed -i '(.*)'", MANUAL)
+    create, revoke = re.findall(r"^docker compose run --rm kvctl (token .*)", MANUAL, re.M)
     token = project.host.directory / "kvstore_kvctl/shop.token"
-    token.write_text(output_of(project.run(service, line)))
+    token.write_text(output_of(project.run("kvctl", create)))
 
     def put() -> int:
         return project.run("kvctl", f"--token-file {token.name} kv put shop/a 1").returncode
 
-    project.up()
-    wait_until("the token is accepted", lambda: put() == 0)
-    subprocess.run(["sed", "-i", script, project.host.directory / "kvstore_authority/tokens"], check=True)
-    project.up()
-    wait_until("the token is refused", lambda: put() == 15)
+    assert put() == 0
+    output_of(project.run("kvctl", revoke))
+    assert put() == 15
 
 
 def read_credentials(host: ContainerHost) -> list[str]:

@@ -172,7 +172,7 @@ fn describe_backup_cost(resources: &[DesiredResource]) -> Option<String> {
     // expires, and as an old version of `latest/`. The current `latest/` is one more copy.
     let stored_copies = 3 * days + 1;
     let monthly = f64::from(stored_copies) * S3_GIB_MONTH;
-    Some(format!("backups: add {monthly:.2} USD a month for each GiB of one compressed backup (prices of {REGION})"))
+    Some(format!("backups: add {monthly:.2} USD a month per GiB of one backup ({REGION} prices)"))
 }
 
 /// Returns `None` if the resources include no alarms.

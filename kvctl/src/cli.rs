@@ -91,7 +91,7 @@ pub enum Command {
     Monitoring(monitoring::MonitoringArgs),
     /// Show the logs of all nodes, merged by time
     Logs(logs::LogsArgs),
-    /// Create, list, rotate and revoke API tokens
+    /// Create, declare, rotate and revoke API tokens
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  kvctl token create shop --role write --prefix shop/\n  kvctl token list")]
     Token(token::Command),
@@ -315,7 +315,7 @@ mod tests {
           bench            Benchmark throughput and latency
           drill            Simulate an outage and measure its effect on clients
          Manage access:
-          token            Create, list, rotate and revoke API tokens
+          token            Create, declare, rotate and revoke API tokens
           certs            Show and renew TLS certificates
          Work with infrastructure tools:
           terraform        Manage a cluster in AWS with Terraform

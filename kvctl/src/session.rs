@@ -36,6 +36,8 @@ pub struct Session {
     pub(crate) accepts_risk: bool,
     /// Whether `cluster up` may start an empty store in the place of lost data.
     pub(crate) starts_empty: bool,
+    /// Whether a plan has changes of the declared tokens, which its provider does not know of.
+    pub(crate) has_token_changes: bool,
     /// Set during a restore into a closed cluster, to the command that would finish it.
     pub(crate) restore_command: Option<String>,
     /// The region and profile of the AWS cluster that the command is about to create, which has no context yet.
@@ -54,6 +56,7 @@ impl Session {
             tunnel_endpoints: Arc::default(),
             accepts_risk: false,
             starts_empty: false,
+            has_token_changes: false,
             restore_command: None,
             #[cfg(feature = "aws")]
             aws_access: None,
@@ -65,6 +68,13 @@ impl Session {
         let mut copy = self.clone();
         copy.ui.caller = self.ui.caller.detached();
         copy.tunnel_endpoints = Arc::default();
+        copy
+    }
+
+    /// Returns a copy that connects only as a context says.
+    pub(crate) fn without_overrides(&self) -> Self {
+        let mut copy = self.clone();
+        copy.settings.reach = Default::default();
         copy
     }
 

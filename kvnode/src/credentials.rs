@@ -334,7 +334,7 @@ fn make_missing_secrets(files: &CredentialPaths) -> Result<(), Error> {
         let token = Token::from_random(Role::Admin, rand::random());
         let entry = Entry { role: Role::Admin, name: "admin".to_owned(), hash: token.hash() };
         certificates::write_private(admin_token, token.secret_text().as_bytes())?;
-        certificates::write_private(&files.tokens, format!("{entry}\n").as_bytes())?;
+        certificates::write_private(&files.tokens, format!("{}\n", entry.line()).as_bytes())?;
     }
     Ok(())
 }

@@ -7,7 +7,8 @@
 //! 2. Read the credentials, bind all three ports, and record this start in the store.
 //! 3. Start gossip, the node and the peer server. Bootstrap a ring if asked to, unless the store was quarantined.
 //! 4. Learn from the peers' handshakes whether another process has this node id. Until then, serve no replica requests.
-//! 5. Open the API port once the id is confirmed and every partition has a quorum, or after 10 s.
+//! 5. Open the API port once the id is confirmed and every partition has a quorum, or after 10 s. Just before,
+//!    ask the peers which tokens were revoked meanwhile.
 //!
 //! `stop` describes the shutdown.
 
@@ -256,7 +257,7 @@ async fn run_with_store(
         None => running.core.spawn("first ring", first_ring::run(node.clone(), gossip.clone(), config.clone())),
     }
 
-    let access = access_policy(config, &loaded);
+    let access = access_policy(config, &loaded, &node);
     let api_tls = Arc::new(ArcSwap::from_pointee(start::api_tls(&loaded.pem)?));
     let limits = start::api_limits(config);
     let api = Api::new(node.clone(), node.capacity(), access.clone(), limits, node.metrics(), rand::random());
@@ -301,10 +302,10 @@ fn announce_if_standalone(
     }
 }
 
-fn access_policy(config: &Config, loaded: &LoadedCredentials) -> AccessPolicy {
+fn access_policy(config: &Config, loaded: &LoadedCredentials, node: &Node) -> AccessPolicy {
     let access = match config.authentication {
         Authentication::Off => AccessPolicy::open(),
-        Authentication::Tokens => AccessPolicy::with_tokens(loaded.tokens.clone(), false),
+        Authentication::Tokens => AccessPolicy::following(node.follow_tokens(&loaded.tokens)),
     };
     access.behind(config.trusted_proxies.clone())
 }
@@ -331,6 +332,10 @@ async fn open_api(
     while !node.reaches_quorums() && clock::monotonic_now() < deadline {
         clock::sleep(QUORUM_POLL_INTERVAL).await;
     }
+    if config.authentication == Authentication::Tokens {
+        node.catch_up_on_tokens().await;
+    }
+
     let address = config.addresses.listen_api;
     let listener =
         port.listen().map_err(|source| Error::Listen { purpose: "the API", flag: "api", address, source })?;

@@ -304,6 +304,14 @@ def install() -> None:
     await_healthy()
 
 
+def token_outside_the_chart() -> None:
+    token = kvctl("token create reports --allow read:shop/ --allow write:reports/").strip()
+    upgrade()
+    assert token_statuses(token) == {200}
+    kvctl("token revoke reports")
+    assert token_statuses(token) == {401}
+
+
 def network_policy() -> None:
     def connects(source: Object, address: str, port: int) -> bool:
         enter = ["nsenter", f"--net=/run/netns/{source['metadata']['uid']}"]
@@ -580,6 +588,7 @@ STEPS = (
     rotate_existing_secret,
     *(FROM_LAST_RELEASE if PREVIOUS_CHART.exists() else ()),
     install,
+    token_outside_the_chart,
     upgrades_that_cannot_be_applied,
     network_policy,
     upgrade_during_evictions,

@@ -139,7 +139,10 @@ impl<'d, 'a> StepGraph<'d, 'a> {
         let mut prerequisite_keys: Vec<ResourceKey> =
             resource.spec.references().into_iter().filter_map(|reference| reference.key().cloned()).collect();
         if self.will_be_created(index) {
-            prerequisite_keys.extend_from_slice(&resource.needs);
+            // An update of a role or a bucket may be denied, which must not hold up the repair of a node.
+            let exists = |key: &ResourceKey| self.desired_by_key.get(key).is_some_and(|at| !self.will_be_created(*at));
+            let must_wait = |key: &&ResourceKey| !(matches!(key.kind, Kind::Role | Kind::Bucket) && exists(key));
+            prerequisite_keys.extend(resource.needs.iter().filter(must_wait).cloned());
         }
         for key in prerequisite_keys {
             let dependency = self.desired_by_key.get(&key).and_then(|prerequisite| self.step_of_desired[*prerequisite]);

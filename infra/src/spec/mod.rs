@@ -17,8 +17,8 @@ mod tree;
 
 use std::fmt;
 
+pub use parse::{DeclaredToken, parse, parse_policy, parse_tokens};
 pub use parse::{overrides_nodes_per_zone, parse_with_node_settings, policy_warnings};
-pub use parse::{parse, parse_policy};
 pub use render::render;
 pub use tree::read_yaml;
 

@@ -266,6 +266,12 @@ impl YamlReader {
         self.section_with_any_keys(&value, key.to_owned())
     }
 
+    /// Returns the whole document without checking its keys.
+    pub(super) fn open_root(&mut self) -> Option<YamlSection> {
+        let root = self.root.clone();
+        self.section_with_any_keys(&root, String::new())
+    }
+
     fn section_with_any_keys(&mut self, value: &Value, path: String) -> Option<YamlSection> {
         let map = match value {
             Value::Mapping(map) => map.clone(),

@@ -15,6 +15,7 @@ use std::io::{self, BufReader, Read};
 
 use kvclient::line::Line;
 use kvnode_api::key_text;
+use kvnode_api::tokens::TokenRegistry;
 use kvnode_api::types::{ListItem, times};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -47,6 +48,9 @@ pub struct BackupHeader {
     /// Whether the backup is an undo file, which holds only the values that one command replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undo: bool,
+    /// The hashes of the tokens that the cluster keeps, and of the revoked ones. A backup of a prefix has none.
+    #[serde(default, skip_serializing_if = "TokenRegistry::is_empty")]
+    pub tokens: TokenRegistry,
 }
 
 impl BackupHeader {
@@ -55,7 +59,8 @@ impl BackupHeader {
     pub fn new(cluster: &str, id: Option<String>, prefix: &[u8], micros: u64) -> Self {
         let cluster = cluster.to_owned();
         let prefix = key_text::encode(prefix);
-        Self { version: VERSION, cluster, prefix, at: format_timestamp(micros), id, without_quorum: false, undo: false }
+        let (at, tokens) = (format_timestamp(micros), TokenRegistry::default());
+        Self { version: VERSION, cluster, prefix, at, id, without_quorum: false, undo: false, tokens }
     }
 
     #[must_use]

@@ -78,7 +78,7 @@ fn kind_of_argument(path: &[&str], argument: &Arg) -> Option<CompletionKind> {
     let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
     let value_name = argument.get_value_names().and_then(|names| names.first()).map(clap::builder::Str::as_str);
     match (path, value_name?) {
-        (["token", "revoke" | "rotate"], _) if argument.is_positional() => Some(CompletionKind::Token),
+        (["token", "revoke" | "rotate" | "update"], _) if argument.is_positional() => Some(CompletionKind::Token),
         (["explain"], "ID") => Some(CompletionKind::Check),
         (["drill", "zone-loss"], "TARGET") => Some(CompletionKind::Zone),
         (["drill", "node-loss" | "pause"], "TARGET") => Some(CompletionKind::Node),

@@ -14,6 +14,7 @@ pub(crate) mod aws_target;
 pub(crate) mod compare;
 pub(crate) mod contexts;
 pub(crate) mod credentials;
+pub(crate) mod declared_tokens;
 pub(crate) mod dispatch;
 pub(crate) mod health;
 mod hosts;

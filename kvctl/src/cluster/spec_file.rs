@@ -7,7 +7,9 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use infra::spec::{self, MAX_BYTES, SpecError, Specification};
+use kvnode_api::tokens::TokenDefinition;
 
+use super::declared_tokens;
 use crate::advice::quote_path;
 use crate::error::CommandError;
 use crate::provider::node_settings;
@@ -20,6 +22,8 @@ pub(crate) struct SpecFile {
     pub(crate) specification: Specification,
     /// `None` if the file lacks the key, which leaves the nodes' settings as they are.
     pub(crate) node_settings: Option<NodeSettings>,
+    /// `None` if the file lacks the key, which leaves the tokens as they are.
+    pub(crate) tokens: Option<Vec<TokenDefinition>>,
     path: PathBuf,
     text: String,
     /// Whether it came from standard input or a pipe, which no later command can read.
@@ -36,7 +40,8 @@ impl SpecFile {
         let text = if is_stdin(path) { read_stdin()? } else { read_text(path)? };
         let parsed = spec::parse_with_node_settings(&text, node_settings::find_problem);
         let (specification, node_settings) = parsed.map_err(|error| invalid_file_error(path, &error))?;
-        let file = Self { specification, node_settings, path: path.to_owned(), text, is_stream };
+        let tokens = declared_tokens::parse(&text).map_err(|error| invalid_file_error(path, &error))?;
+        let file = Self { specification, node_settings, tokens, path: path.to_owned(), text, is_stream };
 
         // An empty file means the default cluster, but an empty pipe usually means that its writer failed.
         if is_stream && file.is_empty() {
@@ -55,6 +60,11 @@ impl SpecFile {
         let parsed = spec::parse_with_node_settings(&self.text, node_settings::find_start_problem);
         parsed.map_err(|error| invalid_file_error(&self.path, &error))?;
         Ok(node_settings::warnings(settings))
+    }
+
+    /// Returns the name of its cluster, if it states one.
+    pub(crate) fn named_cluster(&self) -> Option<&str> {
+        spec::read_yaml(&self.text)?.get("cluster").map(|_| described_cluster(&self.specification))
     }
 
     /// Returns its name for messages.

@@ -2,7 +2,7 @@
 //!
 //! The work is done by `cluster::health::certificates` and `cluster::credentials`.
 
-use crate::cluster::credentials::{renewal, trust};
+use crate::cluster::credentials::{renewal, token_copies, trust};
 use crate::cluster::dispatch::{ClusterHandle, Target};
 pub(crate) use crate::cluster::health::certificates::{CertificateExpiry, WARN_DAYS};
 use crate::error::CommandError;
@@ -73,7 +73,12 @@ pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -
             trust::rotate_ca(session, target, *finish, *dry_run).await.map(|()| Exit::Ok)
         }
         Command::RotateKeyring { dry_run } => trust::rotate_keyring(session, target, *dry_run).await.map(|()| Exit::Ok),
-        Command::Sync { dry_run } => renewal::sync(session, target, *dry_run).await.map(|()| Exit::Ok),
+        Command::Sync { dry_run } => {
+            if !dry_run {
+                token_copies::refresh_state(session, target).await;
+            }
+            renewal::sync(session, target, *dry_run).await.map(|()| Exit::Ok)
+        }
     }
 }
 

@@ -113,7 +113,7 @@ async fn completion_candidates(session: &Session, kind: CompletionKind) -> Resul
         CompletionKind::Check => explanations().iter().map(|check| check.id.to_owned()).collect(),
         CompletionKind::Token => {
             let cluster = ClusterHandle::of_session(session)?;
-            secrets::read_tokens(cluster.dir())?.into_iter().map(|entry| entry.owner().to_owned()).collect()
+            secrets::read_token_file(cluster.dir())?.accepted().into_iter().map(|stored| stored.token.name).collect()
         }
         CompletionKind::Node => list_nodes_with_zones(session).await?.into_iter().map(|(node, _)| node).collect(),
         CompletionKind::Zone => list_nodes_with_zones(session).await?.into_iter().map(|(_, zone)| zone).collect(),

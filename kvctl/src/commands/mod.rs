@@ -87,7 +87,7 @@ async fn run_prepared(session: &Session, target: Option<&Target>, command: &Comm
         Command::Terraform(command) => terraform::run(session, Target::declared(target), command).await,
         Command::Tfstate(command) => tfstate::run(session, command).await,
         Command::ConsulProxy(args) => consul_proxy::run(session, args).await,
-        Command::Token(command) => token::run(session, Target::declared(target), command).await,
+        Command::Token(command) => token::run(session, target, command).await,
         Command::Certs(command) => certs::run(session, Target::declared(target), command).await,
         Command::Aws(command) => aws::run(session, Target::declared(target), command),
         Command::Inventory(inventory) => inventory::run(session, Target::declared(target), inventory),

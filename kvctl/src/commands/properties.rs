@@ -218,10 +218,16 @@ impl<'a> CommandProperties<'a> {
 
     fn of_token(command: &token::Command) -> Self {
         let effect = match command {
+            token::Command::Generate(_) => return Self::without_cluster(Effect::Writes),
             token::Command::List => Effect::Reads,
-            token::Command::Create(_) | token::Command::Rotate(_) | token::Command::Revoke(_) => Effect::Manages,
+            token::Command::Create(_)
+            | token::Command::Update(_)
+            | token::Command::Rotate(_)
+            | token::Command::Revoke(_)
+            | token::Command::Apply(_) => Effect::Manages,
         };
-        Self::from_state(effect, ClusterArguments::default()).with_preparation(Preparation::RefreshCredentials)
+        // The command opens its own tunnels, because it can do without them.
+        Self { connection_flags: ConnectionFlags::Accepted, ..Self::from_state(effect, ClusterArguments::default()) }
     }
 
     fn of_certs(command: &certs::Command) -> Self {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use infra::topology::{NodeName, ZoneName};
 
+use crate::cluster::credentials::token_copies;
 use crate::cluster::dispatch::{self, ClusterArguments, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -161,5 +162,8 @@ pub(crate) async fn run(session: &Session, target: &Target, args: &RollingRestar
         patch: args.patch.patch(),
         obstacle: None,
     };
+    if let Some(binary) = &options.change.program {
+        token_copies::prepare_rollback(session, target, binary, args.dry_run).await?;
+    }
     dispatch::rolling_restart(session, target, &options).await
 }

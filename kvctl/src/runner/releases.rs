@@ -72,6 +72,11 @@ pub(crate) fn refuse_old_nodes<'a>(running: impl IntoIterator<Item = (&'a str, &
     Err(CommandError::new(Exit::Refused, message).hint("nothing was changed").hint(step))
 }
 
+/// Whether nodes of this version know only the lines of their token file.
+pub(crate) fn lacks_token_registry(version: &str) -> bool {
+    ReleaseSeries::parse(version).is_some_and(|series| series <= ReleaseSeries { major: 0, minor: 8 })
+}
+
 /// Like [`refuse_old_nodes`], for a node's list of members. Those that are down may start with another release.
 pub(crate) fn refuse_old_members(members: &[NodeDocument]) -> Result<(), CommandError> {
     let running = members.iter().filter(|node| !matches!(node.state, NodeState::Dead | NodeState::Left));
@@ -122,7 +127,7 @@ fn check_releases<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>, tar
 }
 
 /// Returns the release that `--version` prints, or else the one that is marked in the file.
-pub(super) async fn release_of(binary: &Path) -> Option<String> {
+pub(crate) async fn release_of(binary: &Path) -> Option<String> {
     let mut command = Command::new(binary);
     command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);
     let deadline = clock::monotonic_now() + VERSION_TIMEOUT;

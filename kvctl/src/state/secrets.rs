@@ -13,7 +13,8 @@ use certificates::lifetime::{CertificateFacts, staggered_validity};
 use certificates::{CertificateAuthority, DEFAULT_CA_VALIDITY, NodeCertificateRequest, write_private};
 use infra::network::Network;
 use infra::topology::{NodeName, Topology};
-use kvnode_api::tokens::{self, Entry, ParseError, Role, Token, Tokens};
+use kvnode_api::credentials::KVCTL_TOKEN;
+use kvnode_api::tokens::{self, Entry, ParseError, Role, Token, TokenRegistry, Tokens};
 use kvnode_runtime::clock;
 use rand::TryRng;
 use rand::rngs::SysRng;
@@ -23,8 +24,7 @@ use crate::state::{self, ClusterDir, check_private, read_bounded};
 
 /// Maximum size of a secret, the same as in the daemon. A thousand tokens take 100 KiB, or more with long prefixes.
 pub(crate) const MAX_SECRET_BYTES: u64 = 1 << 20;
-/// Name of the token that `cluster up` makes for its context.
-pub(crate) const ADMIN_TOKEN: &str = "kvctl";
+const UNDELIVERED_TOKENS_FILE: &str = "tokens-undelivered";
 pub(crate) const LOST_ADMIN_TOKEN_HINT: &str =
     "restore the file from a copy, or replace the lost token: kvctl token rotate --end-old";
 
@@ -309,31 +309,57 @@ fn ensure_admin_token(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
 
     let token = Token::from_random(Role::Admin, random_bytes()?);
     write_admin_token(dir, &token)?;
-    let entry = Entry { role: Role::Admin, name: ADMIN_TOKEN.to_owned(), hash: token.hash() };
-    write_tokens(dir, &[entry])
+    let entry = Entry { role: Role::Admin, name: KVCTL_TOKEN.to_owned(), hash: token.hash() };
+    write_token_file(dir, &Tokens::new(vec![entry], TokenRegistry::default()))
 }
 
-/// The tokens that the nodes accept.
+/// Reads the token file.
 ///
 /// # Errors
 /// The file is missing or corrupt.
-pub(crate) fn read_tokens(dir: &ClusterDir) -> Result<Vec<Entry>, Error> {
+pub(crate) fn read_token_file(dir: &ClusterDir) -> Result<Tokens, Error> {
     let path = dir.tokens_file();
     let text = read_text(&path)?.ok_or_else(|| Error::Lost { path: path.clone() })?;
-    let tokens = Tokens::parse(&text).map_err(|source| Error::Tokens { path, source })?;
-    Ok(tokens.entries().to_vec())
+    Tokens::parse(&text).map_err(|source| Error::Tokens { path, source })
+}
+
+/// Returns the lines of the token file.
+pub(crate) fn read_tokens(dir: &ClusterDir) -> Result<Vec<Entry>, Error> {
+    Ok(read_token_file(dir)?.entries().to_vec())
+}
+
+/// Replaces the lines of the token file, and keeps its copy of the registry.
+pub(crate) fn write_tokens(dir: &ClusterDir, entries: &[Entry]) -> Result<(), Error> {
+    write_token_file(dir, &Tokens::new(entries.to_vec(), read_token_file(dir)?.registry().clone()))
+}
+
+/// Whether the token file has the form of release 0.8.0.
+pub(crate) fn has_marked_token_lines(dir: &ClusterDir) -> bool {
+    read_text(&dir.tokens_file()).ok().flatten().is_some_and(|text| tokens::has_marked_lines(&text))
+}
+
+/// Whether the token file may have new lines that no node has received yet.
+pub(crate) fn has_undelivered_tokens(dir: &ClusterDir) -> bool {
+    dir.root().join(UNDELIVERED_TOKENS_FILE).exists()
+}
+
+pub(crate) fn mark_undelivered_tokens(dir: &ClusterDir, is_undelivered: bool) -> Result<(), Error> {
+    let path = dir.root().join(UNDELIVERED_TOKENS_FILE);
+    if is_undelivered {
+        write_private(&path, b"")?;
+    } else if path.exists() {
+        std::fs::remove_file(&path).map_err(|source| state::Error::Io { action: "remove", path, source })?;
+    }
+    Ok(())
 }
 
 /// Replaces the token file. Nodes use it after their next reload.
 ///
 /// # Errors
 /// The file cannot be written; the old one is in place.
-pub(crate) fn write_tokens(dir: &ClusterDir, entries: &[Entry]) -> Result<(), Error> {
-    let mut entries = entries.to_vec();
-    // Admin tokens come first, because an earlier release may read only the start of the file.
-    entries.sort_by_key(|entry| entry.role != Role::Admin);
+pub(crate) fn write_token_file(dir: &ClusterDir, file: &Tokens) -> Result<(), Error> {
     let mark = if has_closed_start_mark(dir) { tokens::CLOSED_START_MARK } else { "" };
-    let text = [mark, &tokens::text(&entries)].concat();
+    let text = [mark, &file.to_text()].concat();
     if text.len() as u64 > MAX_SECRET_BYTES {
         return Err(Error::TooLong { bytes: text.len() });
     }

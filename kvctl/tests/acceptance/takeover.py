@@ -58,10 +58,20 @@ def create(old: Cluster) -> None:
 
 
 def state_has_private_key(cluster: Cluster) -> bool:
-    s3 = cluster.aws("s3")
-    buckets = [bucket["Name"] for bucket in s3.list_buckets()["Buckets"] if "-terraform-state-" in bucket["Name"]]
-    keys = [(bucket, one["Key"]) for bucket in buckets for one in s3.list_objects_v2(Bucket=bucket)["Contents"]]
-    return any(b"PRIVATE KEY" in s3.get_object(Bucket=bucket, Key=key)["Body"].read() for bucket, key in keys)
+    if cluster.engine != "terraform":
+        return False
+    bucket = f"kvstore-terraform-state-{cluster.aws('sts').get_caller_identity()['Account']}-{cluster.region}"
+    state = cluster.aws("s3").get_object(Bucket=bucket, Key=f"{cluster.name}/terraform.tfstate")
+    return b"PRIVATE KEY" in state["Body"].read()
+
+
+def change_a_token_through_the_tunnel(cluster: Cluster) -> None:
+    token = cluster.run("token", "create", "reports", "--allow", "read:greeting", "--allow", "write:reports/")
+    (cluster.directory / "reports.token").write_text(token)
+    cluster.run("kv", "get", "greeting", "--token-file", "reports.token")
+    assert "created by kvctl" in cluster.run("token", "list")
+    cluster.run("token", "revoke", "reports")
+    assert "reports" not in cluster.run("token", "list")
 
 
 def take_over(cluster: Cluster, old_kvnode: Path) -> None:
@@ -70,7 +80,7 @@ def take_over(cluster: Cluster, old_kvnode: Path) -> None:
     assert state_has_private_key(cluster) == (cluster.engine == "terraform")
     cluster.manage("up")
     assert not state_has_private_key(cluster)
-    assert cluster.backup_bucket not in [bucket["Name"] for bucket in cluster.aws("s3").list_buckets()["Buckets"]]
+    assert '\nbackups: "daily"' not in cluster.run("cluster", "spec")
     enforce_policy(cluster, *POLICY_PARTS)
     cluster.run("cluster", "share", "--yes")
     assert (cluster.instances(), cluster.volumes()) == before
@@ -84,6 +94,7 @@ def take_over(cluster: Cluster, old_kvnode: Path) -> None:
     assert_nodes_run(cluster, old_kvnode)
     cluster.run("rolling-restart", "--yes", "--upgrade", str(cluster.kvnode))
     assert_nodes_run(cluster, cluster.kvnode)
+    change_a_token_through_the_tunnel(cluster)
 
     cluster.state_directory = "state"
     scenario.node_takes_backup(cluster)

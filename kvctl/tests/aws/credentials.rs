@@ -62,8 +62,8 @@ fn failed_import_into_acm_delays_no_node_and_is_resumed() {
     assert_eq!(holders(), 3);
     let before = read_all("certificate.pem");
     bed.client().configure(&json!({ "denied": ["acm:ImportCertificate"] }));
-    for line in ["certs renew", "token revoke leaked"] {
-        assert!(cluster.kvctl(line, 15).stderr.contains("ImportCertificate"), "{line}");
+    for (line, exit) in [("certs renew", 15), ("token revoke leaked", 0)] {
+        assert!(cluster.kvctl(line, exit).stderr.contains("ImportCertificate"), "{line}");
     }
     assert!(read_all("certificate.pem").iter().all(|renewed| !before.contains(renewed)));
     assert_eq!(holders(), 0);

@@ -12,6 +12,12 @@ use crate::tokens::Entry;
 
 /// The tokens that scripts on an AWS instance add to its own file: for kvctl's commands, and for scheduled jobs.
 pub const MACHINE_TOKENS: [&str; 2] = ["root-of-this-machine", "jobs-of-this-machine"];
+/// The admin token that `cluster up` makes for its context.
+pub const KVCTL_TOKEN: &str = "kvctl";
+/// The read token of the playbooks.
+pub const PLAYBOOKS_TOKEN: &str = "playbooks";
+/// The token with which Prometheus on the instances in AWS scrapes the nodes.
+pub const PROMETHEUS_TOKEN: &str = "prometheus-on-nodes";
 const FINGERPRINT_BYTES: usize = 8;
 
 /// The names of the credentials, in reports and as the metric label `file`.
@@ -44,8 +50,6 @@ pub struct CredentialReport {
     pub unchanged_seconds: u64,
     /// The ids of the peers that were recently refused for lack of a common gossip key.
     pub peers_without_common_key: Vec<String>,
-    /// A few of the tokens that an operator seems to have commented out, and that are still valid.
-    pub commented_tokens: Vec<String>,
     /// The expiry of every token, by name. It is too large to send, so each node assesses its own list.
     #[serde(skip)]
     pub token_expiries: BTreeMap<String, Option<u64>>,
@@ -59,7 +63,7 @@ pub fn fingerprint(text: &str) -> String {
     hex::encode(&hash.finalize()[..FINGERPRINT_BYTES])
 }
 
-/// Identifies a token list, whatever its order, comments and line markers.
+/// Identifies a token list, whatever its order and comments.
 #[must_use]
 pub fn token_fingerprint(entries: &[Entry]) -> String {
     let mut lines: Vec<String> =

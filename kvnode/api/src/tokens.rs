@@ -6,43 +6,57 @@
 //!
 //! A name such as `shop@shop/` limits a token to keys that begin with `shop/`. [`Terms`] may follow the hash.
 //!
-//! Earlier releases reject a whole file if they cannot parse one line. [`text`] therefore marks each newer kind of
-//! entry so that it looks like a comment to them: `# ` for a prefix, `#: ` for terms, and `#+ ` for the role `metrics`
-//! and for lines after the 255th (release 0.1.0 accepts 256 tokens, and a machine may add one). The marks are optional.
+//! A node accepts the tokens of its file and those that the cluster keeps (`registry`), except the revoked ones.
+//! `change` has the rules for changing the latter, and `accepted` the lookup of a request's token.
 
+mod accepted;
+mod change;
+mod grants;
+mod registry;
 mod terms;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use protocol::key::Key;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use subtle::ConstantTimeEq;
 
-pub use self::terms::{EXPIRY_NOTICE, MAX_RATE, Terms, parse_expiry, parse_pacing, parse_rate};
+pub use self::accepted::{AcceptedToken, AcceptedTokens};
+pub use self::change::{
+    EffectKind, TokenChange, TokenDecision, TokenEdit, TokenEffect, TokenFacts, TokenRefusal, find_generations,
+};
+pub use self::grants::{Grant, MAX_GRANTS, allows, check_grants};
+pub use self::registry::{MAX_REGISTRY_BYTES, StoredToken, TokenDefinition, TokenRegistry};
+pub use self::terms::{EXPIRY_NOTICE, MAX_RATE, Terms, parse_date, parse_expiry, parse_pacing, parse_rate};
 use super::key_text;
 
 /// The maximum number of tokens in one file: one for each application of a large company.
 pub const MAX_TOKENS: usize = 1024;
 /// Leaves room for the temporary token that root on a machine may add to its node's file.
 const MAX_LINES: usize = MAX_TOKENS + 1;
-/// The number of unmarked token lines. Release 0.1.0 rejects a file with more than 256, including root's token.
-const MAX_UNMARKED_LINES: usize = 255;
 /// The maximum length of a token name in characters, excluding any key prefix.
 pub const MAX_NAME: usize = 63;
-/// The line marker for a token that is limited to a key prefix.
+
+/// The first line of a file that [`Tokens::to_text`] wrote.
+const HEADER: &str = "# role name sha256-of-the-token; to change these, use kvctl token\n";
+/// The first line of a file that kvctl or the chart wrote up to release 0.8.0. Only in such a file, the line of a token
+/// may begin with one of the following markers.
+const MARKED_HEADER: &str = "# role name sha256-of-the-token; made by kvctl token";
 const PREFIX_MARKER: &str = "# ";
-/// The line marker for a token beyond [`MAX_UNMARKED_LINES`], or with the role `metrics`.
 const EXTRA_MARKER: &str = "#+ ";
-/// The line marker for a token with terms. Release 0.2.0 skips such a line, and so refuses the token.
 const TERMS_MARKER: &str = "#: ";
 
-/// The first line of a file that [`text`] wrote.
+/// Whether a token file is one in which commenting out a line may not revoke its token.
 #[doc(hidden)]
-pub const HEADER: &str = "# role name sha256-of-the-token; made by kvctl token\n";
+#[must_use]
+pub fn has_marked_lines(text: &str) -> bool {
+    text.lines().any(|line| line.trim() == MARKED_HEADER)
+}
+
 /// The line that makes a ring start closed if a node forms it by itself. The token file is the one file that kvctl can
 /// change on any machine before its node first starts.
 #[doc(hidden)]
@@ -59,7 +73,9 @@ pub fn has_closed_start_mark(text: &str) -> bool {
 pub const PREVIOUS_SUFFIX: &str = ".previous";
 
 /// The permissions of a token. Each role includes those listed before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "lowercase")]
 pub enum Role {
     /// May read `/metrics`, but no keys.
     Metrics,
@@ -137,7 +153,8 @@ impl fmt::Debug for Token {
 }
 
 /// SHA-256 of a token's text.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
 pub struct TokenHash([u8; 32]);
 
 impl TokenHash {
@@ -153,6 +170,20 @@ impl TokenHash {
         let mut hash = [0; 32];
         hex::decode_to_slice(text, &mut hash).ok()?;
         Some(Self(hash))
+    }
+}
+
+impl From<TokenHash> for String {
+    fn from(hash: TokenHash) -> Self {
+        hash.to_string()
+    }
+}
+
+impl TryFrom<String> for TokenHash {
+    type Error = LineError;
+
+    fn try_from(text: String) -> Result<Self, LineError> {
+        Self::from_hex(&text).ok_or(LineError::Hash)
     }
 }
 
@@ -207,7 +238,7 @@ impl Entry {
         Terms::parse(self.name_and_terms().1.split_ascii_whitespace()).unwrap_or(Terms::new(Some(0), None))
     }
 
-    /// Formats the entry's line, without a marker for earlier releases and without a newline.
+    /// Formats the entry's line, without a newline.
     #[must_use]
     pub fn line(&self) -> String {
         let (name, terms) = self.name_and_terms();
@@ -225,27 +256,6 @@ impl Entry {
         let (_, text) = self.name_and_terms().0.split_once('@')?;
         // An entry that was built in code may have an invalid escape. Take it literally, never as unlimited.
         Some(key_text::decode(text.as_bytes()).unwrap_or(Cow::Borrowed(text.as_bytes())))
-    }
-
-    /// Returns the marker that hides this line from earlier releases, if they could not parse it.
-    fn line_marker(&self) -> Option<&'static str> {
-        let (name, terms) = self.name_and_terms();
-        if !terms.is_empty() {
-            Some(TERMS_MARKER)
-        } else if name.contains('@') {
-            Some(PREFIX_MARKER)
-        } else if self.role == Role::Metrics {
-            Some(EXTRA_MARKER)
-        } else {
-            None
-        }
-    }
-}
-
-impl fmt::Display for Entry {
-    /// Writes the entry as a token file line, with its marker but without a newline.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.line_marker().unwrap_or_default(), self.line())
     }
 }
 
@@ -274,9 +284,9 @@ pub enum LineError {
     /// The name is empty, too long or has invalid characters.
     #[error("the name must have 1 to {MAX_NAME} of a-z, A-Z, 0-9, '.', '_', '-'")]
     Name,
-    /// No longer returned: a token with a key prefix is now allowed on an unmarked line.
-    #[error("a name with a prefix, such as shop@shop/, must be on a line that begins with '# '")]
-    NotSkipped,
+    /// A line of kvctl's copy of the registry is malformed.
+    #[error("kvctl's copy of the cluster's tokens is damaged here; restore the file, or delete this line")]
+    Copy,
     /// The key prefix is empty, too long or badly encoded.
     #[error("the key prefix after '@' must have 1 to {} bytes, percent-encoded as in a path", Key::MAX_BYTES)]
     Prefix,
@@ -304,61 +314,55 @@ pub enum LineError {
     Terms,
 }
 
-/// Formats a token file, marking the entries that earlier releases must skip.
-#[must_use]
-pub fn text(entries: &[Entry]) -> String {
-    let mut unmarked_count = 0;
-    let mut lines = HEADER.to_owned();
-    for entry in entries {
-        // An entry prints its own marker. Those without one are marked here once there are too many for release 0.1.0.
-        if entry.line_marker().is_none() {
-            unmarked_count += 1;
-            if unmarked_count > MAX_UNMARKED_LINES {
-                lines.push_str(EXTRA_MARKER);
-            }
-        }
-        lines.push_str(&format!("{entry}\n"));
-    }
-    lines
-}
-
-/// The tokens that a node accepts.
+/// The content of a token file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tokens {
     entries: Vec<Entry>,
-    /// The parsed terms of each entry, so that requests need no parsing.
-    terms: Vec<Terms>,
-    /// Entry indexes by the first byte of their hash, so that a request is not compared with every token.
-    by_first_hash_byte: BTreeMap<u8, Vec<usize>>,
+    /// kvctl's copy of what the cluster keeps. Other files have none.
+    registry: TokenRegistry,
 }
 
 impl Tokens {
+    /// Creates a file's content, without the lines that `registry` has revoked.
+    #[must_use]
+    pub fn new(mut entries: Vec<Entry>, registry: TokenRegistry) -> Self {
+        entries.retain(|entry| !registry.is_revoked(entry.hash));
+        Self { entries, registry }
+    }
+
     /// Parses a token file. One invalid line rejects the whole file.
     pub fn parse(text: &str) -> Result<Self, ParseError> {
-        let mut entries: Vec<Entry> = Vec::new();
+        let mut file = Self::default();
         let mut line_by_owner: HashMap<String, usize> = HashMap::new();
-        let mut by_first_hash_byte: BTreeMap<u8, Vec<usize>> = BTreeMap::new();
-        for (index, content) in text.lines().enumerate() {
-            let content = strip_markers(content.trim());
+        let has_markers = has_marked_lines(text);
+        for (content, line) in text.lines().map(str::trim).zip(1..) {
+            let content = if has_markers { strip_markers(content) } else { content };
             if content.is_empty() || content.starts_with('#') {
+                file.registry.read_comment(content).map_err(|reason| ParseError { line, reason })?;
                 continue;
             }
 
-            let line = index + 1;
             let entry = parse_line(content).map_err(|reason| ParseError { line, reason })?;
             if let Some(first) = line_by_owner.insert(entry.owner().to_owned(), line) {
                 let reason = LineError::DuplicateName { name: entry.owner().to_owned(), line: first };
                 return Err(ParseError { line, reason });
             }
-            if entries.len() == MAX_LINES {
+            if file.entries.len() == MAX_LINES {
                 return Err(ParseError { line, reason: LineError::TooMany });
             }
-
-            by_first_hash_byte.entry(entry.hash.0[0]).or_default().push(entries.len());
-            entries.push(entry);
+            file.entries.push(entry);
         }
 
-        Ok(Self { terms: entries.iter().map(Entry::terms).collect(), entries, by_first_hash_byte })
+        // A file that was edited by hand may have a token twice, or beside its revocation.
+        file.registry = file.registry.merged(&TokenRegistry::default());
+        Ok(file)
+    }
+
+    /// Formats the file, which has no marked lines.
+    #[must_use]
+    pub fn to_text(&self) -> String {
+        let lines: String = self.entries.iter().map(|entry| format!("{}\n", entry.line())).collect();
+        format!("{HEADER}{lines}{}", self.registry.to_lines())
     }
 
     /// The entries, in the order of the file.
@@ -367,42 +371,24 @@ impl Tokens {
         &self.entries
     }
 
-    /// The terms of the entries, in the same order.
+    /// The copy of the registry that the file carries.
     #[must_use]
-    pub fn terms(&self) -> &[Terms] {
-        &self.terms
+    pub fn registry(&self) -> &TokenRegistry {
+        &self.registry
     }
 
-    /// Looks up a presented token. The timing leaks at most the first byte of a hash, which does not help to find a
-    /// token.
+    /// Returns the tokens that a node accepts if it knows only this file.
     #[must_use]
-    pub fn entry_of(&self, presented: &[u8]) -> Option<&Entry> {
-        self.position_of(presented).map(|position| &self.entries[position])
+    pub fn accepted(&self) -> Vec<StoredToken> {
+        self.registry.with_file(&self.entries)
     }
 
-    /// Like [`Tokens::entry_of`], but returns the index into [`Tokens::entries`].
+    /// Returns the line of a token.
     #[must_use]
-    pub fn position_of(&self, presented: &[u8]) -> Option<usize> {
-        let hash = TokenHash::of(presented);
-        // Every candidate is compared in constant time, so the timing reveals at most the first byte of a hash.
-        let mut found = None;
-        for position in self.by_first_hash_byte.get(&hash.0[0]).into_iter().flatten() {
-            let entry = &self.entries[*position];
-            if bool::from(entry.hash.0.ct_eq(&hash.0)) {
-                found = Some(*position);
-            }
-        }
-        found
+    pub fn entry_of(&self, token: &[u8]) -> Option<&Entry> {
+        let hash = TokenHash::of(token);
+        self.entries.iter().rfind(|entry| entry.hash == hash)
     }
-}
-
-/// Returns the names of the tokens whose lines look like plain comments, but are valid.
-#[doc(hidden)]
-pub fn commented_names(text: &str) -> impl Iterator<Item = &str> {
-    let comments = text.lines().filter_map(|line| line.trim().strip_prefix(PREFIX_MARKER));
-    comments
-        .filter(|rest| is_prefix_token_line(rest))
-        .filter_map(|rest| rest.split_ascii_whitespace().nth(1)?.split('@').next())
 }
 
 /// Whether a comment is really the line of a token with a key prefix. No ordinary comment has that shape.
@@ -423,7 +409,7 @@ pub fn is_name(text: &str) -> bool {
     (1..=MAX_NAME).contains(&text.len()) && text.bytes().all(plain)
 }
 
-/// Removes the markers that make an entry look like a comment to earlier releases.
+/// Removes the markers with which earlier releases made an entry look like a comment.
 fn strip_markers(line: &str) -> &str {
     let line = line.strip_prefix(EXTRA_MARKER).unwrap_or(line);
     // An ordinary comment can begin like the next two markers, so they count only before a token's fields.

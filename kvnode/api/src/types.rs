@@ -8,6 +8,7 @@ mod backup;
 mod data;
 mod health;
 mod maintenance;
+mod tokens;
 mod whole;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ pub use maintenance::{
     CompactAsked, DeletesDocument, LoadDocument, LoadPoint, ReclaimDocument, ReclaimState, RecoveryRequest,
     RecoveryResponse, RepairAsked, RepairDocument,
 };
+pub use tokens::{TokenChangeDocument, TokenListDocument, TokenNodes, TokenUse};
 
 pub use crate::times;
 

@@ -12,12 +12,13 @@ use serde::Serialize;
 use super::call::ApiCall;
 use super::{Client, Consistency, Error};
 use kvnode_api::key_text;
+use kvnode_api::tokens::{TokenChange, TokenRegistry};
 use kvnode_api::types::{
     BackupDocument, BackupRequest, BatchOperation, BatchRequest, BatchResponse, BatchResult, BootstrapRequest,
     BootstrapResponse, ClusterDocument, CompactAsked, DrainDocument, EpochDocument, ExplainDocument, HealthDocument,
     LeaseDocument, LeaseRequest, ListDocument, LoadDocument, NodeDocument, NodesDocument, OpenResponse, Outcome,
     PartitionsDocument, Problem, RecoveryRequest, RecoveryResponse, RepairAsked, RingChangeRequest, RingChangeResponse,
-    RingDocument, RingHistoryDocument, VersionDocument,
+    RingDocument, RingHistoryDocument, TokenChangeDocument, TokenListDocument, VersionDocument,
 };
 
 pub use kvnode_api::types::VersionDocument as Version;
@@ -231,6 +232,21 @@ impl Client {
     /// Records a complete backup of all keys. Requires the read role.
     pub async fn record_backup(&self, request: &BackupRequest) -> Result<BackupDocument, Error> {
         self.post_idempotent("/v1/backup", Some(request)).await
+    }
+
+    /// Lists the tokens with their last use. Requires the admin role.
+    pub async fn tokens(&self) -> Result<TokenListDocument, Error> {
+        self.read_json("/v1/admin/tokens").await
+    }
+
+    /// Creates, updates, rotates or revokes tokens. Requires the admin role. Safe to retry.
+    pub async fn change_tokens(&self, change: &TokenChange) -> Result<TokenChangeDocument, Error> {
+        self.post_idempotent("/v1/admin/change-tokens", Some(change)).await
+    }
+
+    /// Returns the tokens and revocations that the cluster keeps, for a backup. Requires the read role for all keys.
+    pub async fn export_tokens(&self) -> Result<TokenRegistry, Error> {
+        self.read_json("/v1/kv-tokens").await
     }
 
     /// Returns the node's current ring.

@@ -54,6 +54,7 @@ kinds! {
     OVERFLOW = "overflow", CONFLICT, "The result is out of range";
     STALE_REQUEST = "stale-request", CONFLICT, "The issue time of the request is out of range";
     RING_CONFLICT = "ring-conflict", CONFLICT, "The request conflicts with the state of the ring";
+    TOKEN_CONFLICT = "token-conflict", CONFLICT, "The request conflicts with the cluster's tokens";
     RING_BUSY = "ring-moved-on", CONFLICT, "Another ring change is in progress";
     RING_RISK = "ring-risk", CONFLICT, "The change would reduce fault tolerance";
     LOCK_NOT_HELD = "lock-not-held", CONFLICT, "The request does not hold the lock of the Terraform state";

@@ -51,10 +51,10 @@ fn limited_token() -> Token {
 fn tokens() -> Tokens {
     let line = |role: Role| {
         let entry = Entry { role, name: format!("{role}er"), hash: Token::from_random(role, [role as u8; 32]).hash() };
-        format!("{entry}\n")
+        format!("{}\n", entry.line())
     };
     let limited = Entry { role: Role::Write, name: "shop@shop/".to_owned(), hash: limited_token().hash() };
-    Tokens::parse(&format!("{}{limited}\n", Role::ALL.map(line).concat())).expect("valid tokens")
+    Tokens::parse(&format!("{}{}\n", Role::ALL.map(line).concat(), limited.line())).expect("valid tokens")
 }
 
 const AMPLE_MEMORY: usize = 256 << 20;

@@ -305,3 +305,17 @@ pub(crate) struct RepairView {
     /// The completion time in wall microseconds; 0 until then.
     pub finished_micros: u64,
 }
+
+/// The reason that the tokens were not changed.
+#[derive(Debug)]
+pub(crate) enum TokenChangeError {
+    Refused(kvnode_api::tokens::TokenRefusal),
+    /// These nodes know only their token files.
+    OldNodes(Vec<String>),
+    /// Without these nodes, there is no quorum.
+    NoQuorum(Vec<String>),
+    /// Other changes had the turn for too long.
+    Busy,
+    /// The change is in force, but no node has stored it.
+    NotStored,
+}

@@ -23,6 +23,7 @@ use super::ring::state::RingState;
 use super::ring::{adoption, cleanup, rebuild, replacement};
 use super::status::state::StatusState;
 use super::status::{health, metrics};
+use super::tokens::state::TokenState;
 use super::watch::follow;
 use super::watch::state::WatchHub;
 use crate::admission::NodeCapacity;
@@ -41,6 +42,7 @@ pub(super) struct Groups {
     outcomes: Arc<Outcomes>,
     pub(super) status: Arc<StatusState>,
     pub(super) lease: LeaseStore,
+    pub(super) tokens: Arc<TokenState>,
 }
 
 impl Groups {
@@ -69,9 +71,24 @@ impl Groups {
             Box::new(move |key| Box::pin(expired::settle_for_gc(Arc::clone(&proposer), key)));
         let gc = Arc::new(Gc::new(&parts, &members, &replica, &repair, &ring, settle_votes));
         let outcomes = Arc::new(Outcomes::new(&parts, &members, &replica, &coordinator));
-        let status = Arc::new(StatusState::new(&parts, &members, &replica, &repair, &ring, &watch, &outcomes));
+        let tokens = Arc::new(TokenState::load(&parts, &members, &replica));
+        let status = Arc::new(StatusState::new(&parts, &replica, &repair, &ring, &watch, &outcomes, &tokens));
         let lease = LeaseStore::new(parts.storage.clone());
-        Self { parts, capacity, members, replica, coordinator, watch, repair, ring, gc, outcomes, status, lease }
+        Self {
+            parts,
+            capacity,
+            members,
+            replica,
+            coordinator,
+            watch,
+            repair,
+            ring,
+            gc,
+            outcomes,
+            status,
+            lease,
+            tokens,
+        }
     }
 
     fn spawn_loops(&self) {

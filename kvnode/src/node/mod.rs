@@ -6,7 +6,7 @@
 //!
 //! Each group has its own state and imports only groups below it. From the bottom: `membership`, `replica`; then
 //! `coordinator` and `watch` for clients, and `repair`, `ring` and `gc` for background work. `outcomes` evaluates the
-//! results of the work, and `status` reads them all.
+//! results of the work, `tokens` keeps who may call the API, and `status` reads them all.
 
 mod admin;
 mod coordinator;
@@ -25,6 +25,7 @@ mod replica;
 mod ring;
 pub mod service;
 mod status;
+mod tokens;
 pub(crate) mod watch;
 
 #[cfg(test)]

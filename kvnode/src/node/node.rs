@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
-use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument};
+use kvnode_api::tokens::{AcceptedTokens, TokenChange, TokenHash, TokenRegistry, Tokens};
+use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument, TokenChangeDocument, TokenListDocument};
 use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName};
 use protocol::key::Key;
 use protocol::lease::{LeaseClaim, LeaseDecision};
@@ -15,7 +17,7 @@ use protocol::ring::epoch::NodeAddress;
 
 use super::admin::{
     BootstrapError, BootstrapOutcome, BootstrapParams, ClusterView, EpochView, LeaseError, ProbeCheck, RecoveryOutcome,
-    RelayError, RingChange, RingChangeError, RingChangeOutcome,
+    RelayError, RingChange, RingChangeError, RingChangeOutcome, TokenChangeError,
 };
 use super::coordinator::{batch, dispatch, explain, updates};
 use super::groups::Groups;
@@ -29,6 +31,7 @@ use super::replica::{claim, saved_feed};
 use super::ring::{adoption, bootstrap, change, history, rebalance, recovery};
 use super::service::NodeService;
 use super::status::{health, view};
+use super::tokens;
 use super::watch::{NoticeStream, WatchError, WatchQuery, watcher};
 use crate::admission::{NodeCapacity, TokenAccount};
 use crate::metrics::Metrics;
@@ -79,6 +82,27 @@ impl Node {
     /// Records the credentials in force, for this node's health report and metrics.
     pub(crate) fn set_credentials(&self, report: kvnode_api::credentials::CredentialReport) {
         self.groups.status.credentials.set_own(report);
+    }
+
+    /// Accepts the tokens of `file` and of the cluster from now on. Returns the set, which this node keeps current.
+    pub(crate) fn follow_tokens(&self, file: &Tokens) -> Arc<ArcSwap<AcceptedTokens>> {
+        let state = &self.groups.tokens;
+        state.set_file(file);
+        self.groups.parts.tasks.spawn("tokens", tokens::exchange::run(Arc::clone(state)));
+        Arc::clone(&state.accepted)
+    }
+
+    /// Replaces the token file's tokens. Returns the accepted tokens before and after.
+    pub(crate) fn set_token_file(&self, file: &Tokens) -> [Arc<AcceptedTokens>; 2] {
+        let state = &self.groups.tokens;
+        let before = state.accepted.load_full();
+        state.set_file(file);
+        [before, state.accepted.load_full()]
+    }
+
+    /// Learns the changes of the tokens that this node has missed, from the peers that respond in time.
+    pub(crate) async fn catch_up_on_tokens(&self) {
+        tokens::exchange::catch_up(&self.groups.tokens).await;
     }
 
     pub(crate) fn has_connected_peer(&self) -> bool {
@@ -206,6 +230,22 @@ impl NodeService for Node {
 
     async fn record_backup(&self, request: BackupRequest) -> Result<BackupDocument, String> {
         self.groups.status.backup.record(request).await
+    }
+
+    async fn list_tokens(&self, caller: Option<TokenHash>) -> TokenListDocument {
+        tokens::change::list(&self.groups.tokens, caller).await
+    }
+
+    async fn change_tokens(
+        &self,
+        change: TokenChange,
+        caller: Option<TokenHash>,
+    ) -> Result<TokenChangeDocument, TokenChangeError> {
+        tokens::change::execute(&self.groups.tokens, &change, caller).await
+    }
+
+    fn token_registry(&self) -> TokenRegistry {
+        self.groups.tokens.registry()
     }
 
     async fn relay(&self, peer: NodeId, request: Bytes, deadline: Instant) -> Result<Bytes, RelayError> {

@@ -20,6 +20,7 @@ use super::replica::scans::ScanKind;
 use super::replica::{confirmation, fence, pages, shared_message};
 use super::ring::{bootstrap, change};
 use super::status::{health, report};
+use super::tokens::exchange;
 use crate::admission::{PAGE_BYTES, TransferKind};
 use crate::peer::claim::NodeIdClaim;
 use crate::peer::{ForwardedOperation, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder, ScanRequest};
@@ -68,6 +69,7 @@ impl PeerService for Node {
             PeerRequest::Update(body) => {
                 updates::handle_peer_message(&self.groups.coordinator, from.id, body, deadline, respond);
             }
+            PeerRequest::Tokens(body) => exchange::handle_peer_message(&self.groups.tokens, body, deadline, respond),
             PeerRequest::Pace => respond(PeerReply::Pace(repair.throttle.pause_factor())),
             PeerRequest::Report => {
                 respond(PeerReply::Report(report::encode_local_report(&self.groups.status, from.id)));

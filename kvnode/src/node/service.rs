@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument, ReclaimDocument};
+use kvnode_api::tokens::{TokenChange, TokenHash, TokenRegistry};
+use kvnode_api::types::{
+    BackupDocument, BackupRequest, HealthDocument, ReclaimDocument, TokenChangeDocument, TokenListDocument,
+};
 use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName};
 use protocol::key::Key;
 use protocol::lease;
@@ -25,6 +28,7 @@ pub(crate) use super::admin::LocalView;
 pub(crate) use super::admin::{
     BootstrapError, BootstrapOutcome, BootstrapParams, ClusterView, EpochView, LeaseError, NodeView, ProbeCheck,
     RecoveryOutcome, RelayError, RepairView, RingChange, RingChangeError, RingChangeOutcome, RingChangeView,
+    TokenChangeError,
 };
 
 /// The node, as the API uses it.
@@ -112,6 +116,16 @@ pub(crate) trait NodeService: Clone + Send + Sync + 'static {
     fn note_actor(&self, epoch: EpochNumber, actor: String) -> impl Future<Output = ()> + Send;
     /// Durably records a complete backup, or returns why it cannot.
     fn record_backup(&self, request: BackupRequest) -> impl Future<Output = Result<BackupDocument, String>> + Send;
+    /// Merges the peers' copies of the tokens, and lists them. `caller` is the request's token.
+    fn list_tokens(&self, caller: Option<TokenHash>) -> impl Future<Output = TokenListDocument> + Send;
+    /// Changes the tokens on every reachable node. Safe to repeat.
+    fn change_tokens(
+        &self,
+        change: TokenChange,
+        caller: Option<TokenHash>,
+    ) -> impl Future<Output = Result<TokenChangeDocument, TokenChangeError>> + Send;
+    /// Returns this node's copy of the tokens that the cluster keeps.
+    fn token_registry(&self) -> TokenRegistry;
     /// Sends an encoded API request to a peer, and returns the encoded response.
     fn relay(
         &self,

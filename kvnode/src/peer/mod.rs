@@ -108,6 +108,8 @@ pub enum PeerRequest {
     ReportChanged,
     /// An API request for the receiving node, as JSON that `api` defines.
     Relay(Bytes),
+    /// A message about the cluster's tokens, as JSON that `node::tokens` defines.
+    Tokens(Bytes),
     /// A message about atomic updates, encoded by `wire::update`.
     Update(Bytes),
     /// Full membership state for push/pull; bytes of `gossip::packet`.
@@ -226,6 +228,8 @@ pub enum PeerReply {
     Report(Bytes),
     /// The response to a `Relay` request. The refusal `NotReplica` means that the API did not get the request.
     Relay(Bytes),
+    /// The response to a `Tokens` request.
+    Tokens(Bytes),
     /// The encoded reply to an `Update` request.
     Update(Bytes),
     /// The peer's membership state, in reply to `GossipExchange`.

@@ -429,6 +429,7 @@ fn may_be_large(reply: &PeerReply) -> bool {
         | PeerReply::Report(_)
         | PeerReply::Epoch(_)
         | PeerReply::Relay(_)
+        | PeerReply::Tokens(_)
         | PeerReply::RingCommit(_) => true,
     }
 }
@@ -486,6 +487,7 @@ fn needs_verified_id(request: &PeerRequest) -> bool {
         // A node that lost its store must be able to learn the ring in which it replaces its old id.
         PeerRequest::RingCommit(bytes) => !next_epoch::NextEpochRequest::needs_no_vote(bytes),
         PeerRequest::Relay(_)
+        | PeerRequest::Tokens(_)
         | PeerRequest::GossipExchange(_)
         | PeerRequest::SettledPuts(_)
         | PeerRequest::FetchEpoch

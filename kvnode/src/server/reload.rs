@@ -6,7 +6,7 @@
 //! may not have finished. A CA bundle that shares no key with the one in force needs SIGHUP, and so do the keyring and
 //! the tokens that come with it: each would lock everybody out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,8 +37,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REWRITE_GRACE: Duration = Duration::from_secs(30);
 /// The interval at which a standalone node checks whether its generated certificate is due.
 const RENEWAL_INTERVAL_MICROS: u64 = 3_600_000_000;
-/// Maximum number of commented-out tokens that a health report names.
-const MAX_REPORTED_TOKENS: usize = 5;
 
 /// Handles to everything that uses the credentials.
 pub(super) struct CredentialUsers {
@@ -61,8 +59,6 @@ pub(super) struct CredentialReloader {
     keyring: String,
     tokens: Tokens,
     token_text: String,
-    /// The valid tokens whose lines an operator seems to have commented out.
-    commented_tokens: BTreeSet<String>,
     refused: BTreeMap<String, String>,
     /// The file from which each list was last loaded.
     loaded_files: BTreeMap<&'static str, FileIdentity>,
@@ -82,7 +78,6 @@ impl CredentialReloader {
             keyring: loaded.gossip_keys.clone(),
             tokens: loaded.tokens.clone(),
             token_text: String::new(),
-            commented_tokens: BTreeSet::new(),
             refused: BTreeMap::new(),
             loaded_files: BTreeMap::new(),
         };
@@ -366,41 +361,14 @@ impl CredentialReloader {
                 return Err(unfinished_file_message(path));
             }
 
-            reload_audit::log_tokens(self.tokens.entries(), new.entries());
-            self.users.access.replace_tokens(new.clone());
+            let [before, after] = self.users.node.set_token_file(&new);
+            reload_audit::log_tokens(before.all(), after.all());
+            self.users.access.log_expiries();
         }
 
-        // Commenting out a line does not always revoke its token, so the text is checked even if no token changed.
-        self.commented_tokens = self.find_commented_tokens(&text);
         self.tokens = new;
         self.token_text = text;
         Ok(())
-    }
-
-    /// Returns the tokens that an operator seems to have commented out in order to revoke them.
-    ///
-    /// The line of a token with a key prefix stays valid behind a comment marker. kvctl itself writes such lines that
-    /// way, so in its files a line counts only if it had no marker at an earlier load.
-    fn find_commented_tokens(&self, text: &str) -> BTreeSet<String> {
-        let previous_lines: BTreeSet<&str> = self.token_text.lines().map(str::trim).collect();
-        let was_uncommented =
-            |entry: &&tokens::Entry| entry.prefix().is_some() && previous_lines.contains(entry.line().as_str());
-        let uncommented_before: BTreeSet<&str> =
-            self.tokens.entries().iter().filter(was_uncommented).map(tokens::Entry::owner).collect();
-
-        let is_kvctl_file = text.contains(tokens::HEADER);
-        let is_commented_by_operator =
-            |name: &&str| !is_kvctl_file || uncommented_before.contains(name) || self.commented_tokens.contains(*name);
-        let commented: BTreeSet<String> =
-            tokens::commented_names(text).filter(is_commented_by_operator).map(str::to_owned).collect();
-
-        for token in commented.difference(&self.commented_tokens) {
-            tracing::warn!(
-                token,
-                "a commented-out token with a key prefix is still valid; delete its line to revoke it"
-            );
-        }
-        commented
     }
 
     /// Describes the credentials in force and the refused files, for the node's health report and metrics.
@@ -434,14 +402,11 @@ impl CredentialReloader {
             (TOKENS, has_tokens.then(|| token_fingerprint(self.tokens.entries()))),
         ];
 
-        let token_entries = self.tokens.entries().iter();
         CredentialReport {
             fingerprints: fingerprints.into_iter().filter_map(|(name, hash)| Some((name.to_owned(), hash?))).collect(),
             validities,
             trusts_newer_ca,
             refused: self.refused.clone(),
-            commented_tokens: self.commented_tokens.iter().take(MAX_REPORTED_TOKENS).cloned().collect(),
-            token_expiries: token_entries.map(|entry| (entry.owner().to_owned(), entry.terms().expires_at)).collect(),
             ..CredentialReport::default()
         }
     }

@@ -1,15 +1,14 @@
 //! Writes to the audit log what a reload of the credentials changed.
 //!
-//! `kvctl token` and `kvctl certs` edit files instead of calling the API, so a node knows what changed but not who
-//! changed it. Changes made while the node is stopped are not seen. Only names are logged, never a token's hash or
-//! prefix.
+//! A file shows what changed, but not who changed it. Changes made while the node is stopped are not seen. Only names
+//! are logged, never a token's hash or prefix.
 
 use std::collections::BTreeMap;
 
 use kvnode_api::times;
 
 use crate::api::audit::TARGET;
-use crate::api::tokens::Entry;
+use crate::api::tokens::AcceptedToken;
 
 /// Maximum number of token names in one audit line.
 const NAMES_PER_LINE: usize = 20;
@@ -31,18 +30,16 @@ pub(super) fn log_certificate(action: &str, pem: &str) {
 }
 
 /// Logs the names of the tokens that were added, changed and removed.
-pub(super) fn log_tokens(old: &[Entry], new: &[Entry]) {
-    let old: BTreeMap<_, _> = old.iter().map(|entry| (entry.owner(), entry)).collect();
-    let new: BTreeMap<_, _> = new.iter().map(|entry| (entry.owner(), entry)).collect();
+pub(super) fn log_tokens(old: &[AcceptedToken], new: &[AcceptedToken]) {
+    let old: BTreeMap<_, _> = old.iter().map(|token| (token.name.as_str(), token)).collect();
+    let new: BTreeMap<_, _> = new.iter().map(|token| (token.name.as_str(), token)).collect();
 
     let mut added = Vec::new();
     let mut changed = Vec::new();
-    for (name, entry) in &new {
-        match old.get(name) {
-            None => added.push(format!("{name} ({})", entry.role)),
-            Some(before) if before != entry => {
-                changed.push(format!("{name} ({})", describe_token_changes(before, entry)));
-            }
+    for (name, token) in &new {
+        match old.get(name).map(|before| describe_token_changes(before, token)) {
+            None => added.push(format!("{name} ({})", token.role)),
+            Some(changes) if !changes.is_empty() => changed.push(format!("{name} ({changes})")),
             Some(_) => {}
         }
     }
@@ -52,15 +49,15 @@ pub(super) fn log_tokens(old: &[Entry], new: &[Entry]) {
     }
 }
 
-fn describe_token_changes(old: &Entry, new: &Entry) -> String {
+fn describe_token_changes(old: &AcceptedToken, new: &AcceptedToken) -> String {
     let role = format!("role {} to {}", old.role, new.role);
     let parts = [
         (old.hash != new.hash, "secret"),
         (old.role != new.role, role.as_str()),
-        (old.prefix() != new.prefix(), "prefix"),
-        (old.terms().expires_at != new.terms().expires_at, "expiry"),
-        (old.terms().rate != new.terms().rate, "rate"),
-        (old.terms().is_unpaced != new.terms().is_unpaced, "pacing"),
+        (old.limiting_grants != new.limiting_grants, "prefix"),
+        (old.terms.expires_at != new.terms.expires_at, "expiry"),
+        (old.terms.rate != new.terms.rate, "rate"),
+        (old.terms.is_unpaced != new.terms.is_unpaced, "pacing"),
     ];
     parts.iter().filter(|(differs, _)| *differs).map(|(_, part)| *part).collect::<Vec<_>>().join(" and ")
 }

@@ -374,7 +374,7 @@ fn write_shared_credentials(credentials: &SharedCredentials) {
     let path = |name: &str| credentials.directory.path().join(name);
     let lines = credentials.tokens.iter().map(|(role, token)| {
         let entry = Entry { role: *role, name: format!("test-{role}"), hash: token.hash() };
-        format!("{entry}\n")
+        format!("{}\n", entry.line())
     });
     write_private(&path("tokens"), lines.collect::<String>().as_bytes()).expect("written");
     let key: [u8; 32] = rand::random();

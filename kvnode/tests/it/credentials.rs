@@ -98,7 +98,7 @@ async fn files_behind_a_swapped_link_are_loaded_and_bad_ones_are_reported() {
     assert!(!metrics.contains(&fingerprint(&read(&dir.join("v2/gossip.key")))), "{metrics}");
     node.signal(Signal::SIGHUP);
     await_metric(host, &second, &fingerprint(&read(&dir.join("v2/gossip.key")))).await;
-    assert!(!await_metric(host, &second, "token_commented_out").await.contains("credentials_refused"));
+    assert!(!await_metric(host, &second, "kvnode_credentials_loaded").await.contains("credentials_refused"));
 }
 
 #[test]

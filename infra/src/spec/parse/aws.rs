@@ -13,7 +13,7 @@ use crate::network::{
     WaiverSpec,
 };
 
-pub(super) const KEYS: [&str; 46] = [
+pub(super) const KEYS: [&str; 47] = [
     "provider",
     "project",
     "environment",
@@ -60,6 +60,7 @@ pub(super) const KEYS: [&str; 46] = [
     "instance_profile",
     "flow_log_role",
     "node_settings",
+    "tokens",
 ];
 const ZONE_KEYS: [&str; 7] =
     ["name", "nodes", "private_cidr", "public_cidr", "private_subnet", "public_subnet", "addresses"];

@@ -7,7 +7,7 @@ use crate::hosts::{
     FirewallRule, FirewallScope, HostOverrides, HostSpec, HostZoneSpec, HostsOptions, HostsSpec, SshSpec,
 };
 
-pub(super) const KEYS: [&str; 20] = [
+pub(super) const KEYS: [&str; 21] = [
     "cluster",
     "provider",
     "zones",
@@ -28,6 +28,7 @@ pub(super) const KEYS: [&str; 20] = [
     "firewall_more_rules",
     "node_exporter",
     "node_settings",
+    "tokens",
 ];
 const ZONE_KEYS: [&str; 2] = ["name", "hosts"];
 const HOST_KEYS: [&str; 9] =

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::topology::{LocalSpec, LocalZoneSpec};
 
-pub(super) const KEYS: [&str; 12] = [
+pub(super) const KEYS: [&str; 13] = [
     "cluster",
     "provider",
     "zones",
@@ -21,6 +21,7 @@ pub(super) const KEYS: [&str; 12] = [
     "certificate_days",
     "api_certificate",
     "node_settings",
+    "tokens",
 ];
 const ZONE_KEYS: [&str; 2] = ["name", "nodes"];
 

@@ -8,10 +8,12 @@ mod hosts;
 mod local;
 mod node_settings;
 mod policy;
+mod tokens;
 
 use std::collections::BTreeMap;
 
 pub use self::policy::{parse_policy, policy_warnings};
+pub use self::tokens::{DeclaredToken, parse_tokens};
 
 use super::tree::{NO_LINE, OtherProviderKeys, YamlItem, YamlReader, YamlSection};
 use super::{MAX_BYTES, SpecError, SpecProblem, Specification};

@@ -43,7 +43,8 @@ async fn with_end_event(
 ) -> Result<Exit, CommandError> {
     let result = command.await;
     if session.settings.output == OutputMode::Jsonl {
-        let exit_code = result.as_ref().map_or_else(CommandError::exit, |exit| *exit) as u8;
+        let exit = result.as_ref().map_or_else(CommandError::exit, |exit| *exit);
+        let exit_code = if exit == Exit::Ok && session.has_token_changes { Exit::Findings } else { exit } as u8;
         session.ui.json_line(&EndEvent { event: "end", exit_code })?;
     }
     result

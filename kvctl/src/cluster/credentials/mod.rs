@@ -1,11 +1,18 @@
-//! Changes the tokens and certificates of a cluster whose secrets are on this machine.
+//! Changes a cluster's tokens and certificates, whatever its provider.
 //!
-//! Each operation writes the state directory first, then has the running nodes reload it, whatever their provider.
-//! `confirmation` checks that they did. `tokens` and `rotation` change tokens, `renewal` certificates, and `trust` the
-//! CA and the keyring.
+//! `tokens` changes one token and `declared` those of a file, both through `token_store`. That uses the API, or else
+//! `token_file`. `token_copies` connects the tokens with the state, backups and a rollback.
+//!
+//! The other operations need the cluster's secrets on this machine. Each writes the state directory first, and then has
+//! the running nodes reload it, which `confirmation` checks. `rotation` replaces kvctl's own token, `renewal`
+//! certificates, and `trust` the CA and the keyring.
 
 mod confirmation;
+pub(crate) mod declared;
 pub(crate) mod renewal;
 pub(crate) mod rotation;
+pub(crate) mod token_copies;
+mod token_file;
+pub(crate) mod token_store;
 pub(crate) mod tokens;
 pub(crate) mod trust;

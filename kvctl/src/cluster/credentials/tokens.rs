@@ -1,175 +1,222 @@
-//! Creates and revokes API tokens.
+//! Creates, updates, rotates and revokes one API token.
 //!
-//! Nodes store only hashes, so a new token is revealed once. Running nodes are signalled to reload the list; a node
-//! that cannot read it keeps the old list and logs the reason.
+//! kvctl makes the secret and the nodes get only its hash, so a new token is revealed once. A rotated token stays valid
+//! as `NAME.previous` until it is revoked, so that no client is refused meanwhile.
 
-use kvnode_api::credentials::TOKENS;
-use kvnode_api::tokens::{Entry, MAX_NAME, MAX_TOKENS, PREVIOUS_SUFFIX, Role, Terms, Token, TokenHash, is_name};
+use kvnode_api::tokens::{
+    EffectKind, Grant, PREVIOUS_SUFFIX, Role, StoredToken, Terms, Token, TokenChange, TokenDefinition, TokenEdit,
+    TokenRefusal, find_generations,
+};
+use kvnode_api::types::{TokenChangeDocument, TokenNodes};
 
-use super::confirmation;
-use crate::cluster::dispatch::{ClusterHandle, SyncedCluster, Target};
-use crate::cluster::options::AffectedCredentials;
+use super::token_store::{TokenStore, refusal_error};
+use crate::cluster::dispatch::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-use crate::state::secrets::{self, ADMIN_TOKEN};
+use crate::state::secrets;
 use crate::ui::pluralize;
+use crate::ui::table::format_age;
 
-/// Shows a new token with its owner and role. It is called before the token is sent to the nodes, which may fail.
+/// A token that was used within this many seconds counts as in use.
+const RECENT_USE_SECONDS: u64 = 300;
+
+/// Shows a new token with its owner and role. It is called before a delivery to the nodes, which may fail.
 pub(crate) type RevealToken<'a> = &'a dyn Fn(&str, Role, &Token) -> Result<(), CommandError>;
 
 /// A token to create.
 #[derive(Debug)]
 pub(crate) struct NewToken {
     pub(crate) name: String,
-    pub(crate) role: Role,
-    /// Limits the token to keys with this prefix.
-    pub(crate) prefix: Option<String>,
+    pub(crate) grants: Vec<Grant>,
     pub(crate) terms: Terms,
-    pub(crate) dry_run: bool,
 }
 
-/// The tokens of a cluster.
-pub(crate) fn list(session: &Session, target: &Target) -> Result<Vec<Entry>, CommandError> {
-    Ok(secrets::read_tokens(ClusterHandle::find(session, target)?.dir())?)
+impl NewToken {
+    /// Makes its secret.
+    pub(crate) fn generate(&self) -> Result<(Token, TokenDefinition), CommandError> {
+        let secret = secrets::new_token(self.grants.iter().map(|grant| grant.role).max().unwrap_or(Role::Read))?;
+        let token = TokenDefinition::new(&self.name, secret.hash(), self.grants.clone(), self.terms);
+        token.check().map_err(CommandError::usage)?;
+        Ok((secret, token))
+    }
+}
+
+/// Opens the tokens for a command of `kvctl token`.
+pub(crate) async fn open(session: &Session, target: &Target) -> Result<TokenStore, CommandError> {
+    let store = TokenStore::open(session, target).await?;
+    if let Some(reason) = store.file_reason() {
+        session.ui.note(format!("using the token file in the state directory: {reason}"));
+    }
+    Ok(store)
 }
 
 pub(crate) async fn create(
     session: &Session,
     target: &Target,
     new: &NewToken,
+    dry_run: bool,
     reveal: RevealToken<'_>,
 ) -> Result<(), CommandError> {
-    let cluster = ClusterHandle::find(session, target)?;
-    cluster.with_sync(session, async |cluster| add(session, cluster, new, reveal).await).await
-}
-
-pub(crate) async fn revoke(session: &Session, target: &Target, name: &str, dry_run: bool) -> Result<(), CommandError> {
-    let cluster = ClusterHandle::find(session, target)?;
-    cluster.with_sync(session, async |cluster| remove(session, cluster, name, dry_run).await).await
-}
-
-async fn add(
-    session: &Session,
-    cluster: &SyncedCluster<'_>,
-    request: &NewToken,
-    reveal: RevealToken<'_>,
-) -> Result<(), CommandError> {
-    let dir = cluster.dir();
-    let name = &request.name;
-    let role = request.role;
-    check_name_and_prefix(request)?;
-
-    let _lock = dir.lock()?;
-    let mut entries = secrets::read_tokens(dir)?;
-    check_existing_tokens(session, &entries, name)?;
-
-    let prefix = request.prefix.as_deref().unwrap_or_default();
-    if request.dry_run {
-        let keys =
-            if prefix.is_empty() { String::new() } else { format!(", only for keys with the prefix {prefix:?}") };
-        return session
-            .ui
-            .line(format!("would create a token with role {role} for {name}{keys}{}", describe_terms(request.terms)));
-    }
-
-    let token = secrets::new_token(role)?;
-    entries.push(Entry::limited(role, name, prefix.as_bytes(), token.hash()).with_terms(request.terms));
-    let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
-    secrets::write_tokens(dir, &entries)?;
-
-    // Only the hash is stored, so the token is shown before the delivery, which can fail.
-    reveal(name, role, &token)?;
-    let running = change.reload_nodes(session).await?;
-    session.ui.note(format!("the token is shown only once; {}", describe_reload(&running, "tokens")));
-    Ok(())
-}
-
-/// Fails if `name` is taken or the list is full. Warns of tokens that remain from earlier rotations of `name`.
-fn check_existing_tokens(session: &Session, entries: &[Entry], name: &str) -> Result<(), CommandError> {
-    if entries.iter().any(|entry| entry.owner() == name) {
-        return Err(CommandError::usage(format!("a token named {name} already exists"))
-            .hint(format!("nothing was changed; to replace it: kvctl token rotate {name}")));
-    }
-    if entries.len() >= MAX_TOKENS {
-        return Err(CommandError::failed(format!("token limit ({MAX_TOKENS}) reached; revoke one first")));
-    }
-    for old in find_generations(entries, name).iter().map(Entry::owner) {
+    let (secret, token) = new.generate()?;
+    let (name, role) = (&new.name, token.role());
+    let store = open(session, target).await?;
+    let change = TokenChange::Create { token };
+    store.preview(&change)?;
+    for old in find_generations(&store.listing.tokens, name).iter().map(|stored| &stored.token.name) {
         session
             .ui
             .warn(format!("warning: an earlier token of {name} is still valid; to end it: kvctl token revoke {old}"));
     }
+
+    if dry_run {
+        let keys = match new.grants.as_slice() {
+            [Grant { prefix, .. }] if prefix.is_empty() => String::new(),
+            [Grant { prefix, .. }] => format!(", only for keys with the prefix {:?}", String::from_utf8_lossy(prefix)),
+            grants => format!(", with the grants {}", describe_grants(grants)),
+        };
+        let terms = describe_terms(new.terms);
+        return session.ui.line(format!("would create a token with role {role} for {name}{keys}{terms}"));
+    }
+
+    let created = store.change(session, &change, &|| reveal(name, role, &secret)).await?;
+    session.ui.note(format!("the token is shown only once; {}", describe_nodes(&created.nodes)));
     Ok(())
 }
 
-fn check_name_and_prefix(request: &NewToken) -> Result<(), CommandError> {
-    let name = &request.name;
-    if !is_name(name) {
-        return Err(CommandError::usage(format!(
-            "a token name must have 1 to {MAX_NAME} characters from a-z, A-Z, 0-9, '.', '_' and '-'"
-        )));
+pub(crate) async fn update(
+    session: &Session,
+    target: &Target,
+    name: &str,
+    edit: TokenEdit,
+    dry_run: bool,
+) -> Result<(), CommandError> {
+    let store = open(session, target).await?;
+    let change = TokenChange::Update { name: name.to_owned(), edit };
+    let preview = store.preview(&change)?;
+    let Some(effect) = preview.effects.last() else {
+        session.ui.note(format!("{name} has these grants and limits already"));
+        return Ok(());
+    };
+    if dry_run {
+        return session.ui.line(format!("would update {name} to {}", describe_token(&effect.token)));
     }
-    if kvnode_api::credentials::MACHINE_TOKENS.contains(&name.as_str()) {
-        return Err(CommandError::usage(format!("the token name {name} is reserved for nodes; choose another")));
+
+    let updated = store.change(session, &change, &|| Ok(())).await?;
+    let token = &updated.effects.last().unwrap_or(effect).token;
+    session.ui.note(format!("updated {name} to {}; {}", describe_token(token), describe_nodes(&updated.nodes)));
+    require_quorum(&updated)
+}
+
+/// A token to replace.
+#[derive(Debug)]
+pub(crate) struct TokenRotation {
+    pub(crate) name: String,
+    /// Revoke the old token as soon as the nodes know the new one.
+    pub(crate) revoke_old: bool,
+    /// The limits that the new token does not inherit.
+    pub(crate) edit: TokenEdit,
+    pub(crate) dry_run: bool,
+}
+
+pub(crate) async fn rotate(
+    session: &Session,
+    target: &Target,
+    rotation: &TokenRotation,
+    reveal: RevealToken<'_>,
+) -> Result<(), CommandError> {
+    let name = &rotation.name;
+    let store = open(session, target).await?;
+    let old =
+        find_named(&store.listing.tokens, name).ok_or_else(|| refusal_error(TokenRefusal::Unknown(name.clone())))?;
+    let role = old.role();
+    let secret = secrets::new_token(role)?;
+    let change = TokenChange::Rotate { name: name.clone(), hash: secret.hash(), edit: rotation.edit.clone() };
+    store.preview(&change)?;
+    if rotation.edit.expires_at.is_none()
+        && let Some(at) = old.terms().expiry_text()
+    {
+        session.ui.note(format!("the new token expires when the old one does, at {at}; --expires sets another time"));
     }
-    let role = request.role;
-    if !role.takes_prefix() && request.prefix.is_some() {
-        return Err(CommandError::usage(format!("--prefix works only with the roles read and write, not with {role}")));
+    if rotation.dry_run {
+        return session.ui.line(format!("would create a new token with role {role} for {name}"));
     }
+
+    let previous = format!("{name}{PREVIOUS_SUFFIX}");
+    let still_valid = |error: CommandError| {
+        error
+            .hint(format!("the old token is still valid; if it is listed as {previous}: kvctl token revoke {previous}"))
+    };
+    let rotated = store.change(session, &change, &|| reveal(name, role, &secret)).await.map_err(still_valid)?;
+    session.ui.note(format!("the token is shown only once; {}", describe_nodes(&rotated.nodes)));
+    if !rotation.revoke_old {
+        session.ui.note(format!("the old token works until you revoke it: kvctl token revoke {previous}"));
+        return Ok(());
+    }
+
+    let store = TokenStore::open(session, target).await.map_err(still_valid)?;
+    let change = TokenChange::Revoke { name: previous.clone(), if_hash: Some(old.hash) };
+    require_quorum(&store.change(session, &change, &|| Ok(())).await.map_err(still_valid)?)?;
+    session.ui.note("the old token is revoked");
     Ok(())
 }
 
 /// Revokes the token of `name`, those from before its rotations, and any copies of them. It refuses kvctl's own token.
-async fn remove(session: &Session, cluster: &SyncedCluster<'_>, name: &str, dry_run: bool) -> Result<(), CommandError> {
-    let dir = cluster.dir();
-    let _lock = dir.lock()?;
-    let mut entries = secrets::read_tokens(dir)?;
-    let revoked = find_generations(&entries, name);
-
+pub(crate) async fn revoke(session: &Session, target: &Target, name: &str, dry_run: bool) -> Result<(), CommandError> {
+    let store = open(session, target).await?;
+    let tokens = &store.listing.tokens;
+    let revoked = find_generations(tokens, name);
     // After an interrupted rotation, kvctl may still be using the previous token.
-    let kvctl_token = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
-    if name == ADMIN_TOKEN || revoked.iter().any(|entry| Some(entry.hash) == kvctl_token) {
-        return Err(CommandError::new(Exit::Refused, format!("{name} is kvctl's own token"))
-            .hint("nothing was changed; kvctl needs this token to reach the cluster")
-            .hint("to replace it: kvctl token rotate"));
-    }
-    if revoked.is_empty() {
-        return Err(CommandError::usage(format!("{name} has no token"))
-            .hint("see: kvctl token list")
-            .hint("if an earlier revocation did not reach every node: kvctl certs sync"));
+    let kvctl_token = store.kvctl_token()?;
+    if revoked.iter().any(|stored| Some(stored.token.hash) == kvctl_token) {
+        return Err(refusal_error(TokenRefusal::KvctlToken(name.to_owned())));
     }
 
-    let names = revoked.iter().map(Entry::owner).collect::<Vec<_>>().join(" and ");
+    let newest = find_named(tokens, name).or(revoked.last().map(|stored| &stored.token));
+    let change = TokenChange::Revoke { name: name.to_owned(), if_hash: newest.map(|token| token.hash) };
+    store.preview(&change)?;
+    for last_use in store.listing.uses.iter().filter(|last_use| last_use.seconds_ago < RECENT_USE_SECONDS) {
+        if let Some(stored) = revoked.iter().find(|stored| stored.token.hash == last_use.hash) {
+            let (name, age) = (&stored.token.name, format_age(last_use.seconds_ago));
+            session.ui.warn(format!("warning: {name} was in use {age} ago"));
+        }
+    }
     if dry_run {
+        let names = Vec::from_iter(revoked.iter().map(|stored| stored.token.name.as_str())).join(" and ");
         return session.ui.line(format!("would revoke the token of {names}"));
     }
 
-    entries.retain(|entry| !revoked.contains(entry));
-    let running = deliver_revocation(session, cluster, &entries).await?;
-    session.ui.note(format!("revoked {names}; {}", describe_reload(&running, "tokens")));
-    Ok(())
+    let result = store.change(session, &change, &|| Ok(())).await?;
+    if find_named(&result.registry.tokens, name).is_some_and(|token| !result.registry.is_revoked(token.hash)) {
+        return Err(CommandError::new(Exit::Partial, format!("another operator has just given {name} a new token"))
+            .hint(format!("to revoke that too: kvctl token revoke {name}")));
+    }
+    let names = result.effects.iter().filter(|it| it.effect == EffectKind::Revoke).map(|it| it.token.name.as_str());
+    session.ui.note(format!("revoked {}; {}", Vec::from_iter(names).join(" and "), describe_nodes(&result.nodes)));
+    require_quorum(&result)
 }
 
-/// Returns the entries through which the owner of `name` has access: its token, those from before its rotations, and
-/// any copy of them under another name.
-pub(super) fn find_generations(entries: &[Entry], name: &str) -> Vec<Entry> {
-    let is_own = |entry: &&Entry| {
-        entry.owner().strip_prefix(name).is_some_and(|rest| rest.trim_end_matches(PREVIOUS_SUFFIX).is_empty())
-    };
-    let hashes: Vec<TokenHash> = entries.iter().filter(is_own).map(|entry| entry.hash).collect();
-    entries.iter().filter(|entry| hashes.contains(&entry.hash)).cloned().collect()
+/// Of several tokens with one name, returns the newest.
+fn find_named<'a>(tokens: &'a [StoredToken], name: &str) -> Option<&'a TokenDefinition> {
+    tokens.iter().map(|stored| &stored.token).rfind(|token| token.name == name)
 }
 
-/// Replaces the token list with `remaining`, and returns the running nodes once they have loaded it.
-pub(super) async fn deliver_revocation(
-    session: &Session,
-    cluster: &SyncedCluster<'_>,
-    remaining: &[Entry],
-) -> Result<Vec<String>, CommandError> {
-    let change = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
-    secrets::write_tokens(cluster.dir(), remaining)?;
-    let delivered = confirmation::deliver(session, cluster, &change, &[TOKENS]).await;
-    delivered.map_err(|error| error.hint("until then, a node that lacks the change still accepts the revoked token"))
+/// Fails if the nodes that lack a change could form a quorum without learning of it.
+pub(super) fn require_quorum(TokenChangeDocument { nodes, .. }: &TokenChangeDocument) -> Result<(), CommandError> {
+    if nodes.has_quorum {
+        return Ok(());
+    }
+    let message = format!("the change is stored only on {}, which is no quorum", nodes.current.join(", "));
+    Err(CommandError::new(Exit::Partial, message)
+        .hint("the other nodes accept the old tokens until they reach one of these; see: kvctl cluster status"))
+}
+
+pub(super) fn describe_token(token: &TokenDefinition) -> String {
+    format!("{}{}", describe_grants(&token.grants), describe_terms(token.terms()))
+}
+
+pub(crate) fn describe_grants(grants: &[Grant]) -> String {
+    Vec::from_iter(grants.iter().map(|grant| grant.to_string().escape_debug().to_string())).join(" ")
 }
 
 /// Describes a token's terms, each preceded by a comma.
@@ -185,6 +232,14 @@ fn describe_terms(terms: Terms) -> String {
         text.push_str(", without pacing");
     }
     text
+}
+
+pub(super) fn describe_nodes(nodes: &TokenNodes) -> String {
+    let reloaded = describe_reload(&nodes.current, "tokens");
+    if nodes.missing.is_empty() {
+        return reloaded;
+    }
+    format!("{reloaded}; {} did not respond, and will get them from the others", nodes.missing.join(", "))
 }
 
 pub(super) fn describe_reload(nodes: &[String], credentials: &str) -> String {

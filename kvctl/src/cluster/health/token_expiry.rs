@@ -2,7 +2,7 @@
 //!
 //! They come from the cluster's token file on this machine. A token without an expiry gets no line.
 
-use kvnode_api::tokens::Entry;
+use kvnode_api::tokens::TokenDefinition;
 use kvnode_runtime::clock;
 
 use super::check::{CheckGrade, DoctorCheck};
@@ -14,13 +14,14 @@ pub(crate) fn doctor_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
     let lost = secrets::check_admin_token(dir).err().map(|error| {
         DoctorCheck::new("admin token", CheckGrade::Warning, error.to_string()).with_fix(secrets::LOST_ADMIN_TOKEN_HINT)
     });
-    secrets::read_tokens(dir).unwrap_or_default().iter().filter_map(|entry| check(entry, now)).chain(lost).collect()
+    let tokens = secrets::read_token_file(dir).unwrap_or_default().accepted();
+    tokens.iter().filter_map(|stored| check(&stored.token, now)).chain(lost).collect()
 }
 
 /// Warns of a token that has expired or soon will.
-fn check(entry: &Entry, now: u64) -> Option<DoctorCheck> {
-    let name = entry.owner();
-    let terms = entry.terms();
+fn check(token: &TokenDefinition, now: u64) -> Option<DoctorCheck> {
+    let name = &token.name;
+    let terms = token.terms();
     if !terms.is_expired(now) && !terms.expires_soon(now) {
         return None;
     }
@@ -38,15 +39,15 @@ fn check(entry: &Entry, now: u64) -> Option<DoctorCheck> {
 
 #[cfg(test)]
 mod tests {
-    use kvnode_api::tokens::{Role, Terms, TokenHash};
+    use kvnode_api::tokens::{Terms, TokenHash};
 
     use super::*;
 
     #[test]
     fn a_token_is_warned_of_shortly_before_its_expiry_and_after_it() {
-        let entry = Entry::limited(Role::Read, "app", b"", TokenHash::of(b"secret"));
+        let entry = TokenDefinition::new("app", TokenHash::of(b"secret"), Vec::new(), Terms::default());
         assert_eq!(check(&entry, u64::MAX), None);
-        let entry = entry.with_terms(Terms::new(Some(1_700_000_000), None));
+        let entry = TokenDefinition { expires_at: Some(1_700_000_000), ..entry };
         let found = [0, 1_699_999_999, 1_700_000_000].map(|now| check(&entry, now).map(|check| check.found));
         let at = |verb| Some(format!("{verb} at 2023-11-14T22:13:20Z"));
         assert_eq!(found, [None, at("expires"), at("expired")]);

@@ -80,7 +80,8 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
 
     access::open_tunnels(session, &target).await?;
     if target.state.formed {
-        credentials::warn_of_other_tokens(session, &target).await;
+        credentials::refuse_revoked_admin_token(&target).await?;
+        credentials::compare_tokens(session, &target).await?;
     }
 
     let resize_plan = change.preview_resize(target.state.formed).await;

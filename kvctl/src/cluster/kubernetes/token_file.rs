@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use kvnode_api::tokens::{self, Entry, MAX_NAME, PREVIOUS_SUFFIX, Role, Terms, TokenHash, Tokens};
+use kvnode_api::tokens::{self, Entry, MAX_NAME, PREVIOUS_SUFFIX, Role, Terms, TokenHash, TokenRegistry, Tokens};
 use kvnode_runtime::clock;
 use serde_json::json;
 
@@ -90,11 +90,15 @@ impl TokenFileWriter {
         let file = api.find_secret(&release.token_file_secret).await?;
         let stored = file.and_then(|file| Tokens::parse(file.text("tokens").ok()?).ok()).unwrap_or_default();
         let entries = next_entries(&release.tokens, secrets, stored.entries(), now)?;
-        let content = json!({"stringData": {"tokens": tokens::text(&entries)}});
+        let content = json!({"stringData": {"tokens": file_text(&entries)}});
         api.merge("secrets", &release.token_file_secret, content).await?;
         self.written = Some(entries);
         Ok(())
     }
+}
+
+fn file_text(entries: &[Entry]) -> String {
+    Tokens::new(entries.to_vec(), TokenRegistry::default()).to_text()
 }
 
 /// Returns the entries that replace `stored` at `now`, in seconds since 1970. Each token's newest comes first.
@@ -109,7 +113,7 @@ pub(super) fn next_entries(
         entries.extend(entries_of_token(name, spec, secrets, stored, now)?);
     }
 
-    Tokens::parse(&tokens::text(&entries))
+    Tokens::parse(&file_text(&entries))
         .map_err(|error| CommandError::usage("the nodes would refuse these tokens").because(&error))?;
     Ok(entries)
 }

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, tool_options};
+use crate::cluster::credentials::declared::{self, DeclaredTokens};
 use crate::cluster::dispatch::{self, Target};
 use crate::cluster::options::PlanOptions;
 use crate::error::CommandError;
@@ -22,6 +23,9 @@ pub struct ClusterPlanArgs {
     /// Save the plan to this file, for `up --plan` (aws)
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
+    /// Plan to revoke the tokens that `tokens:` in the file lacks
+    #[arg(long)]
+    prune_tokens: bool,
     #[command(flatten)]
     pub engine: EngineArgs,
     #[command(flatten)]
@@ -36,5 +40,7 @@ pub(super) async fn run(session: &Session, target: &Target, plan: &ClusterPlanAr
         tools: tool_options(&plan.engine, &plan.ansible),
         out: plan.out.clone(),
     };
-    dispatch::plan(session, target, &options).await
+    let tokens = DeclaredTokens::of(target, plan.prune_tokens)?;
+    let plan = async |session: &Session| dispatch::plan(session, target, &options).await;
+    declared::with_differences(session, target, tokens.as_ref(), plan).await
 }

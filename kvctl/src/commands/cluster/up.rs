@@ -9,6 +9,9 @@ use infra::plan::ReplacementRequest;
 use infra::topology::NodeName;
 
 use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, tool_options};
+use crate::cluster::credentials::declared::{self, DeclaredTokens};
+use crate::cluster::credentials::token_copies;
+use crate::cluster::credentials::token_store::TokenStore;
 use crate::cluster::dispatch::Target;
 use crate::cluster::options::UpOptions;
 use crate::data::backup::rebuild;
@@ -18,13 +21,14 @@ use crate::session::Session;
 use crate::units;
 
 /// The flags that ask for more than `--repair-only` does, or for another specification than the recorded one.
-const CHANGING_FLAGS: [&str; 17] = [
+const CHANGING_FLAGS: [&str; 18] = [
     "kvnode",
     "plan",
     "replace_instance",
     "replace_volume",
     "restore_from",
     "start_empty",
+    "prune_tokens",
     "accept_outage",
     "accept_risk",
     "engine",
@@ -77,6 +81,9 @@ pub struct UpArgs {
     /// If the cluster has lost all its data, start it without any
     #[arg(long, conflicts_with = "restore_from")]
     start_empty: bool,
+    /// Revoke the tokens that `tokens:` in the file lacks, for good
+    #[arg(long)]
+    prune_tokens: bool,
     /// Roll out node_settings with one or two replicas; in aws, also replace instances all at once
     #[arg(long)]
     pub accept_outage: bool,
@@ -124,8 +131,28 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
         start_empty: up.start_empty || up.restore_from.is_some(),
         timeout: up.timeout,
     };
-    match &up.restore_from {
+    let bring_up = async |session: &Session| match &up.restore_from {
         Some(source) => Box::pin(rebuild::run(session, target, &options, source, &up.identity)).await,
         None => Box::pin(rebuild::run_without_restore(session, target, &options)).await,
+    };
+    if up.repair_only {
+        return bring_up(session).await;
     }
+    let tokens = DeclaredTokens::of(target, up.prune_tokens)?;
+    if up.dry_run {
+        return declared::with_differences(session, target, tokens.as_ref(), bring_up).await;
+    }
+
+    let Some(tokens) = tokens else {
+        let exit = bring_up(session).await?;
+        Box::pin(token_copies::refresh_state_after_up(session, target)).await;
+        return Ok(exit);
+    };
+    // Tokens that would be refused stop the command before it changes anything else.
+    let own_session = &session.without_overrides();
+    Box::pin(tokens.compare(own_session, target)).await?;
+    let exit = bring_up(session).await?;
+    let store = Box::pin(TokenStore::open(own_session, target)).await?;
+    Box::pin(tokens.apply(session, &store, |differences| differences.print_after_report(session, true))).await?;
+    Ok(exit)
 }

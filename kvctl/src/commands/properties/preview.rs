@@ -34,6 +34,8 @@ pub(crate) fn is_preview(command: &Command) -> bool {
             | certs::Command::Sync { dry_run },
         ) => *dry_run,
         Command::Token(token::Command::Create(args)) => args.dry_run,
+        Command::Token(token::Command::Update(args)) => args.dry_run,
+        Command::Token(token::Command::Apply(args)) => args.dry_run,
         Command::Token(token::Command::Rotate(args)) => args.dry_run,
         Command::Token(token::Command::Revoke(args)) => args.dry_run,
         _ => false,

@@ -4,7 +4,7 @@
 
 use crate::cli::Command;
 use crate::cluster::dispatch::Target;
-use crate::commands::{cluster, token};
+use crate::commands::cluster;
 use crate::error::CommandError;
 
 /// Refuses a command that needs a state directory which this machine lacks, if another tool does its job.
@@ -17,17 +17,6 @@ pub(crate) fn refuse_with_alternatives(target: Option<&Target>, command: &Comman
 
 fn alternatives(command: &Command) -> Option<&'static [&'static str]> {
     Some(match command {
-        Command::Token(token::Command::Create(_)) => &[
-            "with Compose: docker compose run --rm a1-credentials make-token --tokens-file \
-             /var/lib/kvnode-authority/tokens --name NAME --role ROLE && docker compose up --wait",
-            "with Helm: add the token to the value tokens, and run helm upgrade",
-            "for other nodes: kvnode make-token --tokens-file FILE --name NAME --role ROLE",
-        ],
-        Command::Token(_) => &[
-            "with Compose: tokens are lines of the file tokens in the volume authority; docker compose up applies a change",
-            "with Helm: tokens are entries of the value tokens; helm upgrade applies a change",
-            "for other nodes: tokens are lines of their --tokens-file",
-        ],
         Command::RollingRestart(_) => &[
             "with Compose, for one node after another: docker compose restart a1 && docker compose up --wait a1",
             "with Helm: change the value podAnnotations, and run helm upgrade",

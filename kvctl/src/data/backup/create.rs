@@ -11,6 +11,7 @@ use formats::backup::{self, BackupHeader, BackupWriter, ChecksumLine};
 use formats::envelope::Packer;
 use formats::name::{self, BackupContents};
 use kvclient::{Client, Consistency, Form, ListQuery};
+use kvnode_api::tokens::TokenRegistry;
 use kvnode_api::types::BackupRequest;
 use kvnode_runtime::clock;
 use serde::Serialize;
@@ -60,6 +61,9 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let client = bulk::client(session)?;
     let mut head = BackupHeader::new(&cluster, client.cluster_id().await?, &options.prefix, clock::wall_micros());
     head.without_quorum = options.consistency == Consistency::One;
+    if options.prefix.is_empty() {
+        head.tokens = export_tokens(&client).await?;
+    }
     let name = name::for_new_backup(&head, options.compress, !recipients.is_empty());
     let mut target = open_destination(session, options, &head, &name).await?;
 
@@ -98,6 +102,16 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
         _ => Vec::new(),
     };
     Ok(Some(WrittenBackup { file, keys: checksum.keys, sha256: checksum.sha256, deleted }))
+}
+
+/// Returns the tokens that the cluster keeps. Release 0.8.0 has none, and a token with a prefix fails at the first page.
+async fn export_tokens(client: &Client) -> Result<TokenRegistry, CommandError> {
+    match client.export_tokens().await {
+        Err(error) if error.problem().is_some_and(|problem| matches!(problem.status, 403 | 404)) => {
+            Ok(TokenRegistry::default())
+        }
+        result => Ok(result?),
+    }
 }
 
 /// Opens `options.to`. If that is a directory or an S3 prefix, a new backup gets the file name `name` there.

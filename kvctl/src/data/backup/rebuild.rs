@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 use formats::name::BackupSeries;
 
 use super::closed;
-use super::restore::{self, PreparedBackup, RestoreOptions, RestoreOutcome};
+use super::restore::{self, PreparedBackup, RestoreOptions, RestoreOutcome, RestoredTokens};
 use crate::advice::quote_path;
+use crate::cluster::credentials::token_copies;
 use crate::cluster::dispatch::{self, Target};
 use crate::cluster::options::{ApiAccess, UpOptions};
 use crate::data::bulk;
@@ -40,6 +41,7 @@ pub(crate) async fn run(
         prefix: None,
         cluster: None,
         identities: identities.to_vec(),
+        tokens: RestoredTokens::None,
     };
     let backup = prepare_backup(&restore_session, &options, &cluster).await?;
 
@@ -63,7 +65,7 @@ pub(crate) async fn run(
     session.interruption.end_at_once();
     let restore_session = closed::restoring_session(&restore_session, command.clone());
     let _tunnels = dispatch::open_tunnels(&restore_session, ApiAccess::Keys).await?;
-    let restore_exit = match Box::pin(load(&restore_session, &options, backup)).await {
+    let restore_exit = match Box::pin(load(&restore_session, target, &cluster, &options, backup)).await {
         Ok(exit) => exit,
         Err(error) if error.exit() == Exit::Refused => {
             return Err(
@@ -127,11 +129,26 @@ async fn prepare_backup(
 
 /// Loads the backup into the rebuilt cluster. Refuses if the cluster still has the id in the backup's header, because
 /// its data was then never lost.
-async fn load(session: &Session, options: &RestoreOptions, backup: PreparedBackup) -> Result<Exit, CommandError> {
+async fn load(
+    session: &Session,
+    target: &Target,
+    cluster: &str,
+    options: &RestoreOptions,
+    backup: PreparedBackup,
+) -> Result<Exit, CommandError> {
     let id = bulk::client(session)?.cluster_id().await?;
     if id.is_some() && id == backup.verified.head.id {
         return Err(CommandError::new(Exit::Refused, "the cluster still has the data from which the backup was taken")
             .hint("nothing was restored, because keys that were deleted since then would come back"));
+    }
+
+    // A rehearsal under another name must not accept the original's tokens.
+    let head = &backup.verified.head;
+    let is_same_name = head.cluster == cluster || head.cluster == target.request.label;
+    if is_same_name && !head.tokens.is_empty() {
+        Box::pin(token_copies::restore_into_rebuilt(session, target, &head.tokens)).await?;
+    } else if !head.tokens.tokens.is_empty() {
+        session.ui.note(format!("the backup's tokens are left out, because they are those of {}", head.cluster));
     }
 
     let counts = match restore::load(session, options, backup).await? {

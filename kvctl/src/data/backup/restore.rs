@@ -13,12 +13,15 @@ use formats::choice::{self, BackupCriteria};
 use formats::envelope::Identities;
 use formats::locks;
 use formats::name::{BackupEntry, BackupSeries};
+use kvclient::Client;
 use kvclient::line::Line;
 use kvnode_api::key_text;
+use kvnode_api::tokens::TokenRegistry;
 
 use super::age_keys;
 use super::select::{self, describe_backup, unusable_error};
 use super::store::{self, BackupLocation, BackupStore};
+use crate::cluster::credentials::token_copies;
 use crate::cluster::dispatch::BackupBucket;
 use crate::data::bulk::preview::{self, LoadPreview};
 use crate::data::bulk::{self, EntrySource, LoadCounts, LoadOptions, YIELD_EVERY, preflight, undo};
@@ -39,6 +42,17 @@ pub(crate) struct RestoreOptions {
     pub(crate) cluster: Option<String>,
     /// Files with the age private keys that decrypt the backup.
     pub(crate) identities: Vec<PathBuf>,
+    pub(crate) tokens: RestoredTokens,
+}
+
+/// What a restore takes from the tokens of its backup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RestoredTokens {
+    None,
+    /// The revocations, if the backup's cluster has the same name.
+    OwnRevocations,
+    Revocations,
+    All,
 }
 
 /// The result of a restore.
@@ -167,10 +181,37 @@ pub(super) async fn load(
         confirm_overwrite(session, &cluster, &verified)?;
     }
 
+    Box::pin(restore_tokens(session, &client, &cluster, &verified.head, options.tokens)).await?;
+
     // Unlike an import, a restore continues past keys that the cluster refuses: a backup cannot be edited.
     let load_options =
         LoadOptions { total: keys, prefix: common_prefix.unwrap_or(prefix), overwrite: options.overwrite, undo_file };
     Ok(RestoreOutcome::Restored(bulk::load_entries(session, client, &mut entries, &load_options).await?))
+}
+
+/// Gives the cluster the backup's tokens, or the revocations that it lacks. The latter were not asked for, so a failure
+/// is only a warning.
+async fn restore_tokens(
+    session: &Session,
+    client: &Client,
+    cluster: &str,
+    head: &BackupHeader,
+    wanted: RestoredTokens,
+) -> Result<(), CommandError> {
+    match wanted {
+        RestoredTokens::All if !head.tokens.is_empty() => return token_copies::restore(session, &head.tokens).await,
+        RestoredTokens::OwnRevocations if head.cluster == cluster => {}
+        RestoredTokens::Revocations => {}
+        _ => return Ok(()),
+    }
+
+    let revocations = TokenRegistry { revoked: head.tokens.revoked.clone(), tokens: Vec::new() };
+    let is_known = revocations.is_empty()
+        || client.export_tokens().await.is_ok_and(|known| revocations.revoked.is_subset(&known.revoked));
+    if !is_known && let Err(error) = token_copies::restore(session, &revocations).await {
+        session.ui.warn(format!("warning: the backup's revocations of tokens were not restored: {}", error.message()));
+    }
+    Ok(())
 }
 
 /// Has the user confirm, by typing the cluster's name, that the backup replaces existing values.

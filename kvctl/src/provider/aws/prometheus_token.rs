@@ -4,22 +4,21 @@
 //! sides derive it during `up`. After a rotation of the keyring, the old token stays valid until the next `up`.
 
 use infra::network::Network;
+use kvnode_api::credentials::PROMETHEUS_TOKEN;
 use kvnode_api::tokens::{Entry, Role, Token};
 use sha2::{Digest, Sha256};
 
 use crate::state::ClusterDir;
 use crate::state::secrets::{self, Error};
 
-const NAME: &str = "prometheus-on-nodes";
-
 /// Returns the cluster's tokens with this one added, replaced or removed, or `None` if they need no change.
 pub(crate) fn updated_list(dir: &ClusterDir, network: &Network) -> Result<Option<Vec<Entry>>, Error> {
     let desired = if network.has_prometheus() { Some(derive(dir)?) } else { None };
     let mut entries = secrets::read_tokens(dir)?;
-    if entries.iter().find(|entry| entry.owner() == NAME) == desired.as_ref() {
+    if entries.iter().find(|entry| entry.owner() == PROMETHEUS_TOKEN) == desired.as_ref() {
         return Ok(None);
     }
-    entries.retain(|entry| entry.owner() != NAME);
+    entries.retain(|entry| entry.owner() != PROMETHEUS_TOKEN);
     entries.extend(desired);
     Ok(Some(entries))
 }
@@ -32,7 +31,7 @@ fn derive(dir: &ClusterDir) -> Result<Entry, Error> {
     let secret = Sha256::digest(format!("prometheus token\n{}", keyring.trim_end_matches('\n')));
     Ok(Entry {
         role: Role::Metrics,
-        name: NAME.to_owned(),
+        name: PROMETHEUS_TOKEN.to_owned(),
         hash: Token::from_random(Role::Metrics, secret.into()).hash(),
     })
 }

@@ -5,13 +5,11 @@
 use std::path::PathBuf;
 
 use certificates::write_private;
+use kvnode_api::credentials::PLAYBOOKS_TOKEN;
 use kvnode_api::tokens::{Entry, Role};
 
 use crate::state::secrets::{self, Error};
 use crate::state::{ClusterDir, check_private};
-
-/// The token's name in the token list.
-const NAME: &str = "playbooks";
 
 #[must_use]
 pub(crate) fn read_token_file(dir: &ClusterDir) -> PathBuf {
@@ -27,13 +25,13 @@ pub(crate) fn ensure(dir: &ClusterDir) -> Result<(), Error> {
     check_private(&path, 0o600)?;
     let mut entries = secrets::read_tokens(dir)?;
     // The token is usable only if its secret is in the file and its hash is in the list that nodes load.
-    if path.exists() && entries.iter().any(|entry| entry.name == NAME) {
+    if path.exists() && entries.iter().any(|entry| entry.name == PLAYBOOKS_TOKEN) {
         return Ok(());
     }
 
     let token = secrets::new_token(Role::Read)?;
     write_private(&path, format!("{}\n", token.secret_text()).as_bytes())?;
-    entries.retain(|entry| entry.name != NAME);
-    entries.push(Entry { role: Role::Read, name: NAME.to_owned(), hash: token.hash() });
+    entries.retain(|entry| entry.name != PLAYBOOKS_TOKEN);
+    entries.push(Entry { role: Role::Read, name: PLAYBOOKS_TOKEN.to_owned(), hash: token.hash() });
     secrets::write_tokens(dir, &entries)
 }

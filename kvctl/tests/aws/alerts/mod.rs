@@ -15,7 +15,7 @@ use crate::commands::references::{UP_FILE, write_spec};
 use crate::commands::safeguards::{TOPIC, assert_prints, count_alerts};
 use crate::harness::{ALL_POLICY_PARTS, AwsTestBed};
 
-const ALARMS: usize = 26;
+const ALARMS: usize = 27;
 
 fn count_muted(client: EmulatorClient) -> usize {
     client.cloudwatch("DescribeAlarms", &[]).body.matches("<ActionsEnabled>false<").count()

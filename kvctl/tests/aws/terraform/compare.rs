@@ -63,7 +63,7 @@ fn both_engines_plan_the_same() {
     let Some(lab) = TerraformTestBed::start() else { return };
     let run = lab.kvctl("compare engines");
     run.exits(0);
-    assert!(run.stdout.starts_with("PASS  The two engines create the same 115 resources."), "{run}");
+    assert!(run.stdout.starts_with("PASS  The two engines create the same 116 resources."), "{run}");
     assert!(
         run.stderr.contains("not compared: module.alb[\"main\"].aws_acm_certificate.lb[\"lb\"].domain_name"),
         "{run}"

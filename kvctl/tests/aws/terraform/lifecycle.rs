@@ -96,7 +96,7 @@ fn down_keeps_volumes_and_up_imports_them() {
     assert!(run.exits(0).stdout.contains("kept      3 data volumes"), "{run}");
     let kinds: Vec<String> =
         lab.inventory().lines.iter().map(|line| line.split(' ').next().unwrap_or("").to_owned()).collect();
-    assert_eq!(kinds, ["volume"; 3], "{run}");
+    assert_eq!(kinds, ["bucket", "volume", "volume", "volume"], "{run}");
     let run = lab.kvctl(UP);
     assert!(run.exits(0).stderr.contains("import   module.nodes.aws_ebs_volume.data[\"a1\"]"), "{run}");
     lab.inventory().assert_lines(&reference_lines(), &run);

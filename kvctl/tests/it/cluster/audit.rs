@@ -35,7 +35,8 @@ fn admin_actions_prefix_deletes_and_refused_tokens_are_logged() {
     local.exits(15, &format!("{shop} kv get private-key"));
     delete_without_the_header(&local);
     local.succeeds("token rotate bob --end-old --pacing off");
-    local.succeeds("token revoke shop");
+    local.succeeds(&format!("{alice} token revoke shop"));
+    local.succeeds("token rotate --end-old");
     local.succeeds("certs renew --node b1");
 
     let expected = [
@@ -46,9 +47,12 @@ fn admin_actions_prefix_deletes_and_refused_tokens_are_logged() {
         "bob ring denied ",
         "(unknown) get denied ",
         "shop get denied ",
-        "(reload) token-add ok alice (admin)",
-        "(reload) token-change ok bob (secret and pacing)",
-        "(reload) token-remove ok shop",
+        "kvctl token-change ok create alice (admin)",
+        "kvctl change-tokens ok rotate bob",
+        "alice token-change ok revoke shop (write)",
+        "(reload) token-add ok kvctl.previous (admin)",
+        "(reload) token-change ok kvctl (secret)",
+        "(reload) token-remove ok kvctl.previous",
         "(reload) certificate-change ok expires at 2",
     ];
     let mut log = String::new();

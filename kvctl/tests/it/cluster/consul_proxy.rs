@@ -129,8 +129,8 @@ fn restore_and_import_move_no_lock() {
 #[test]
 fn consul_proxy_serves_native_keys_with_the_token_of_each_request() {
     let local = LocalTestCluster::started();
-    let tokens = ["writer --role write", "reader --role read"]
-        .map(|token| local.succeeds(&format!("-q token create {token} --prefix app/")).trim().to_owned());
+    let tokens = ["writer --allow write:app/l --allow read:app/ --allow write:app/sessions/", "reader --prefix app/"]
+        .map(|token| local.succeeds(&format!("-q token create {token}")).trim().to_owned());
     local.succeeds("cluster down");
 
     let (mut proxy, address) = start_proxy(&local);

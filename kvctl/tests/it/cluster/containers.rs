@@ -165,6 +165,13 @@ fn one_endpoint_reaches_every_node() {
     eventually("b1 is undrained", || cluster.kvctl(&pod, 0, "node undrain b1").contains("serves clients again"));
     assert_eq!(cluster.run_kvnode(1, "health").0, 0);
 
+    // Nodes that are run by hand keep tokens too, also one that has not joined the ring.
+    let created = cluster.kvctl(&service, 0, "-q token create shop");
+    let shop = created.split_whitespace().find(|word| word.starts_with("kv_read_")).expect("a token");
+    assert!(cluster.curl("GET", &format!("{new_pod}/v1/nodes"), shop)["nodes"].is_array());
+    cluster.kvctl(&new_pod, 0, "token revoke shop");
+    assert_eq!(cluster.curl("GET", &format!("{pod}/v1/nodes"), shop)["status"], 401);
+
     drop(c1);
     eventually("c1 is unreachable", || drain("c1", &admin)["type"] == "urn:kvstore:error:node-unreachable");
     assert!(cluster.kvctl(&pod, 10, "repair").contains("c1 is down"));

@@ -84,6 +84,8 @@ fn killed_rotations_resume_and_a_stopped_node_rejoins() {
 #[test]
 fn revoke_ends_earlier_tokens_and_copies_even_beside_a_broken_certificate() {
     let local = LocalTestCluster::started();
+    // While no node runs, new tokens become lines of the file.
+    local.succeeds("cluster down");
     let commands = ["create shop", "rotate shop", "rotate shop.previous", "create shop2"];
     for (number, command) in commands.iter().enumerate() {
         fs::write(local.path(&format!("t{number}")), local.succeeds(&format!("token {command}"))).expect("written");
@@ -91,6 +93,7 @@ fn revoke_ends_earlier_tokens_and_copies_even_beside_a_broken_certificate() {
     let list = fs::read_to_string(local.dir().join("tokens")).expect("readable");
     let copy = list.lines().find(|line| line.starts_with("read shop ")).expect("listed").replace("shop", "alias");
     certificates::write_private(&local.dir().join("tokens"), format!("{list}{copy}\n").as_bytes()).expect("written");
+    local.succeeds("cluster up");
     fs::write(local.dir().join("certs/a1.pem"), "-----BEGIN CERTIFICATE-----\nMII").expect("written");
     assert!(local.exits(0, "token revoke shop").contains("shop.previous"));
     let a1 = local.context_to("a1", None);

@@ -18,7 +18,7 @@ use crate::command::TestHome;
 /// A cluster, usually named `local` and perhaps not started yet.
 pub(crate) struct LocalTestCluster {
     home: TestHome,
-    ports: [u16; 3],
+    pub(crate) ports: [u16; 3],
     name: &'static str,
 }
 

@@ -46,6 +46,7 @@ mod stored_releases;
 mod target;
 mod terraform_state;
 mod token_expiry;
+mod tokens;
 mod unused_input;
 mod verify;
 mod walk;

@@ -10,7 +10,7 @@ use super::local::LocalTestCluster;
 use crate::command::TestHome;
 
 /// Returns a second home directory with copies of the credentials, and the flags that use them.
-fn remote_home(local: &LocalTestCluster) -> (TestHome, String) {
+pub(super) fn remote_home(local: &LocalTestCluster) -> (TestHome, String) {
     let (endpoints, ca_pem, token) = local.credentials();
     let home = TestHome::new();
     fs::write(home.path().join("ca.pem"), ca_pem).expect("written");
@@ -46,12 +46,12 @@ fn remote_context_supports_only_api_commands() {
         let reported = assert_exit_code(&home, 0, line);
         assert!(reported.contains(expected), "kvctl {line}: {reported}");
     }
-    for line in ["cluster up prod", "cluster down", "logs", "certs show", "token list", "rolling-restart"] {
+    for line in ["cluster up prod", "cluster down", "logs", "certs show", "token rotate", "rolling-restart"] {
         let refused = home.run(line);
         assert!([2, 13].contains(&refused.exit) && refused.stderr.contains("nothing was changed"), "{line}: {refused}");
     }
     for (line, alternatives) in [
-        ("token create shop", ["docker compose run --rm a1-credentials make-token", "helm upgrade"]),
+        ("certs renew", ["docker compose up renews", "helm upgrade"]),
         ("rolling-restart", ["docker compose restart", "podAnnotations"]),
     ] {
         let refused = assert_exit_code(&home, 2, line);

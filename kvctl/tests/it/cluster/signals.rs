@@ -196,7 +196,8 @@ fn sighup_stays_ignored_under_nohup() {
 fn lock_timeout_waits_for_the_holder_and_can_be_interrupted() {
     let local = LocalTestCluster::started();
     let lock = kvnode_runtime::lock_file::take(&local.dir().join("lock")).expect("free");
-    assert!(local.exits(1, "token create shop").contains("add --lock-timeout"));
+    assert!(local.exits(1, "token rotate").contains("add --lock-timeout"));
+    assert!(local.exits(0, "token create shop --lock-timeout 100ms").contains("the token files may lack"));
     assert!(local.exits(1, "cluster down --lock-timeout 100ms").contains("not free within --lock-timeout"));
     assert!(local.exits(2, "lock name --lock-timeout 1s -- true").contains("use --wait"));
     let start_waiting = |line: &str| {
@@ -207,10 +208,11 @@ fn lock_timeout_waits_for_the_holder_and_can_be_interrupted() {
     for line in ["cluster up", "cluster down local", "rolling-restart"] {
         start_waiting(line).stop_with(SIGTERM);
     }
-    let mut waiting = [start_waiting("token create a"), start_waiting("token create b")];
+    let mut waiting = [start_waiting("certs renew"), start_waiting("certs renew --node a1")];
     drop(lock);
     assert!(waiting.iter_mut().all(|kvctl| kvctl.wait().success()));
-    assert_eq!(local.json(0, "token list").as_array().map(Vec::len), Some(3));
+    local.succeeds("certs sync");
+    assert!(fs::read_to_string(local.dir().join("tokens")).expect("readable").contains("\"shop\""));
 
     let pids = local.pids();
     set_foreign_lease(&local, 600);

@@ -78,7 +78,8 @@ fn status_checks_the_given_token_and_a_lost_admin_token_is_replaced() {
     for line in ["cluster status --token-file revoked", "cluster status local --token-file missing"] {
         local.exits(15, line);
     }
-    assert!(local.exits(0, "token list --token-file revoked").contains("state directory, not --token-file"));
+    local.exits(15, "token list --token-file revoked");
+    assert!(local.exits(0, "certs show --token-file revoked").contains("state directory, not --token-file"));
 
     fs::remove_file(local.dir().join("admin.token")).expect("removed");
     local.exits(0, "cluster status --token-file valid");

@@ -51,18 +51,58 @@ fn an_unreachable_host_and_an_old_state_directory_are_reported() {
     hosts.exits(0, "certs rotate-ca");
     let marker = hosts.bin_dir().join("nodes/127.0.2.1/unreachable");
     fs::write(&marker, "").expect("written");
-    for (line, hint) in
-        [("token revoke shop", "still accepts the revoked token"), ("certs rotate-ca --finish", "to resume it")]
-    {
+    assert!(hosts.exits(0, "token revoke shop").contains("a1, b1, c1 reloaded the tokens"), "it needs no ssh");
+    for (line, hint) in [("token rotate", "has not reached every host"), ("certs rotate-ca --finish", "to resume it")] {
         let run = hosts.run(line);
         assert!(run.exit != 0 && run.stderr.contains(hint), "{run}");
     }
     let status = hosts.run("cluster status");
     assert!(status.stdout.contains("one version is on a1 and c1, another on b1"), "{status}");
     fs::remove_file(marker).expect("removed");
-    assert!(hosts.exits(0, "certs sync").contains("the token list on b1 differs"));
+    hosts.exits(0, "certs sync");
     hosts.exits(0, "cluster up");
     hosts.exits(0, "certs rotate-ca --finish");
     assert!(!hosts.exits(0, "cluster status").contains("differ"));
-    assert!(hosts.exits(13, "--state-dir old token create other").contains("a CA that this machine does not have"));
+    assert!(hosts.exits(13, "--state-dir old certs sync").contains("a CA that this machine does not have"));
+}
+
+#[test]
+fn an_old_state_directory_revives_no_token_and_loses_none() {
+    let hosts = FakeHosts::new();
+    hosts.exits(0, UP);
+    let create = |name: &str| {
+        fs::write(hosts.home.path().join(name), hosts.run(&format!("token create {name}")).stdout).expect("written");
+    };
+    let copy_state = |to: &str| {
+        let copied = Command::new("cp").args(["-a", "state", to]).current_dir(hosts.home.path()).status();
+        assert!(copied.is_ok_and(|status| status.success()));
+    };
+    hosts.exits(0, "cluster down");
+    ["in-file", "deleted"].into_iter().for_each(create);
+    hosts.exits(0, "cluster up");
+    create("in-cluster");
+    copy_state("old");
+
+    // Release 0.8.0 revoked a token by deleting its line.
+    let file = hosts.home.path().join("state/.hosts/prod/tokens");
+    let lines = fs::read_to_string(&file).expect("readable");
+    fs::write(&file, Vec::from_iter(lines.lines().filter(|line| !line.contains(" deleted "))).join("\n"))
+        .expect("written");
+    hosts.exits(0, "certs sync");
+    hosts.exits(0, "token revoke in-file");
+    hosts.exits(0, "token revoke in-cluster");
+    create("newer");
+    assert!(hosts.exits(0, "cluster plan").contains("NOTHING TO DO"));
+
+    assert!(hosts.exits(0, "--state-dir old cluster up").contains("no node accepts deleted,"));
+    hosts.exits(0, "cluster down");
+    hosts.exits(0, "--state-dir old cluster up");
+    let exits =
+        ["in-file", "deleted", "in-cluster", "newer"].map(|it| hosts.run(&format!("kv list --token-file {it}")).exit);
+    assert_eq!(exits, [15, 15, 15, 0]);
+
+    copy_state("older");
+    hosts.exits(0, "token rotate --end-old");
+    assert!(hosts.exits(13, "--state-dir older cluster up").contains("refuse the admin token"));
+    hosts.exits(0, "cluster status");
 }

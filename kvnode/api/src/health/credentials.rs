@@ -41,18 +41,16 @@ impl CredentialTopic {
     /// A rotation of the CA or the keyring is unfinished.
     pub const ROTATION: Self = Self { name: "rotation_unfinished", subject: "the rotation of" };
     const API_EXPIRY: Self = Self { name: "api_certificate_expiry", subject: "the API certificate" };
-    const COMMENTED: Self = Self { name: "token_commented_out", subject: "a commented-out token" };
     const REFUSED: Self = Self { name: "credentials_refused", subject: "a credential file" };
     const KEYRINGS: Self = Self { name: "keyrings_differ", subject: "the gossip keyrings" };
     const TOKEN_LISTS: Self = Self { name: "tokens_differ", subject: "the token lists" };
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 9] = [
         Self::CA_EXPIRY,
         Self::NODE_EXPIRY,
         Self::BALANCER_EXPIRY,
         Self::TOKEN_EXPIRY,
         Self::ROTATION,
         Self::API_EXPIRY,
-        Self::COMMENTED,
         Self::REFUSED,
         Self::KEYRINGS,
         Self::TOKEN_LISTS,
@@ -186,8 +184,7 @@ impl<'a> RingCredentials<'a> {
         // Both conditions have the same topic, so the more serious one wins.
         let keyrings = self.disjoint_keyrings().or_else(|| self.difference(CredentialTopic::KEYRINGS, KEYRING));
         let token_lists = self.difference(CredentialTopic::TOKEN_LISTS, TOKENS);
-        let others =
-            [api_expiry, self.refused_file(), keyrings, token_lists, self.token_expiry(), self.commented_token()];
+        let others = [api_expiry, self.refused_file(), keyrings, token_lists, self.token_expiry()];
         conditions.extend(others.into_iter().flatten());
         conditions
     }
@@ -278,14 +275,6 @@ impl<'a> RingCredentials<'a> {
         let advice = Advice { action: "give its clients a new token, and revoke the old one".to_owned(), commands };
         let cause = "its requests get 401 after the expiry";
         Some(CredentialTopic::TOKEN_EXPIRY.condition(Severity::Notice, &summary_end, cause, advice, self.now))
-    }
-
-    fn commented_token(&self) -> Option<Condition> {
-        let (member, report) = self.reports.iter().find(|(_, report)| !report.commented_tokens.is_empty())?;
-        let summary_end = format!("is still valid on {}: {}", member.name, report.commented_tokens.join(", "));
-        let cause = "'# ' before a token with a key prefix only hides it from release 0.1.0";
-        let advice = advice("delete the line to revoke the token, or remove the '# ' to keep it", &[]);
-        Some(CredentialTopic::COMMENTED.condition(Severity::Notice, &summary_end, cause, advice, self.now))
     }
 }
 

@@ -109,6 +109,13 @@ pub fn parse_pacing(text: &str) -> Result<bool, String> {
     }
 }
 
+/// Parses a date or an RFC 3339 timestamp into seconds since 1970.
+#[must_use]
+pub fn parse_date(text: &str) -> Option<u64> {
+    let micros = times::parse_moment(text).or_else(|| times::parse_moment(&format!("{text}T00:00:00Z")))?;
+    Some(micros / 1_000_000)
+}
+
 /// Parses the value of a flag `--expires`: a duration from `now`, a date, a timestamp, or `never`. Times are in seconds
 /// since 1970.
 pub fn parse_expiry(text: &str, now: u64) -> Result<Option<u64>, String> {
@@ -118,9 +125,7 @@ pub fn parse_expiry(text: &str, now: u64) -> Result<Option<u64>, String> {
 
     let expires_at = match times::parse_duration(text) {
         Some(duration) => Some(now.saturating_add(duration.as_secs())),
-        None => times::parse_moment(text)
-            .or_else(|| times::parse_moment(&format!("{text}T00:00:00Z")))
-            .map(|micros| micros / 1_000_000),
+        None => parse_date(text),
     };
     let fits_in_timestamp = |at: u64| format_unix_seconds(at).is_some();
     match expires_at {

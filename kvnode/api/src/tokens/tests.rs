@@ -4,6 +4,10 @@ use std::num::NonZeroU32;
 
 use super::*;
 
+fn with_marks(lines: &str) -> String {
+    format!("{MARKED_HEADER}\n{lines}")
+}
+
 fn entry(role: Role, name: &str, seed: u8) -> (Token, Entry) {
     let token = Token::from_random(role, [seed; 32]);
     let entry = Entry { role, name: name.to_owned(), hash: token.hash() };
@@ -14,7 +18,8 @@ fn entry(role: Role, name: &str, seed: u8) -> (Token, Entry) {
 fn token_gets_its_role_and_unknown_tokens_get_none() {
     let (admin, admin_line) = entry(Role::Admin, "ops", 1);
     let (reader, reader_line) = entry(Role::Read, "dash.board_1", 2);
-    let tokens = Tokens::parse(&format!("# who\n\n{admin_line}\n  {reader_line}\r\n")).expect("valid file");
+    let tokens =
+        Tokens::parse(&format!("# who\n\n{}\n  {}\r\n", admin_line.line(), reader_line.line())).expect("valid file");
     let role_of = |presented: &[u8]| tokens.entry_of(presented).map(|entry| entry.role);
     assert_eq!(role_of(admin.secret_text().as_bytes()), Some(Role::Admin));
     assert_eq!(role_of(reader.secret_text().as_bytes()), Some(Role::Read));
@@ -24,16 +29,21 @@ fn token_gets_its_role_and_unknown_tokens_get_none() {
 }
 
 #[test]
-fn prefix_token_round_trips_and_older_releases_skip_it() {
-    let (token, line) = entry(Role::Write, "shop@a%20b/", 1);
-    let text = line.to_string();
-    assert!(text.starts_with("# write shop@a%20b/ "), "{text}");
-    let tokens = Tokens::parse(&format!("# an old comment\n# write once {}\n{text}\n", "0".repeat(64)));
-    let tokens = tokens.expect("valid file");
-    assert_eq!(tokens.entries(), [line]);
-    let found = tokens.entry_of(token.secret_text().as_bytes()).and_then(Entry::prefix);
-    assert_eq!(found.as_deref(), Some(&b"a b/"[..]));
-    assert_eq!(entry(Role::Write, "shop", 1).1.prefix(), None);
+fn marked_lines_are_tokens_only_under_the_header_of_earlier_releases() {
+    let limited = entry(Role::Read, "app@a%20b/", 2).1.with_terms(Terms::new(None, NonZeroU32::new(5)));
+    let entries = [entry(Role::Write, "shop@a%20b/", 1).1, limited, entry(Role::Metrics, "prometheus", 3).1];
+    let [prefix, terms, extra] = entries.each_ref().map(Entry::line);
+    let lines = format!("# an old comment\n# write once {}\n# {prefix}\n#: {terms}\n#+ {extra}\n", "0".repeat(64));
+    for text in [with_marks(&lines), with_marks(&lines).replace('\n', "\r\n")] {
+        assert_eq!(Tokens::parse(&text).expect("valid").entries(), entries);
+    }
+    assert_eq!(entries[0].prefix().as_deref(), Some(&b"a b/"[..]));
+    assert_eq!(Tokens::parse(&lines), Ok(Tokens::default()));
+
+    let rewritten = Tokens::parse(&with_marks(&lines)).expect("valid").to_text();
+    assert_eq!(rewritten, format!("{HEADER}{prefix}\n{terms}\n{extra}\n"));
+    let commented: String = rewritten.lines().map(|line| format!("# {line}\n")).collect();
+    assert_eq!(Tokens::parse(&format!("{HEADER}{commented}")), Ok(Tokens::default()));
 }
 
 #[test]
@@ -59,16 +69,19 @@ fn a_bad_file_names_its_line() {
         check(&format!("read a {hash} {wrong}"), term);
     }
     let prefix = "the key prefix after '@' must have 1 to 1024 bytes, percent-encoded as in a path";
-    check(&format!("# read a@ {hash}"), &format!("line 1: {prefix}"));
-    check(&format!("# read a@b%2 {hash}"), &format!("line 1: {prefix}"));
-    check(&format!("# read a*@b {hash}"), "line 1: the name must have 1 to 63 of a-z, A-Z, 0-9, '.', '_', '-'");
-    check(&format!("# admin a@b {hash}"), "line 1: only the roles read and write can be limited to a prefix");
+    check(&format!("read a@ {hash}"), &format!("line 1: {prefix}"));
+    check(&format!("read a@b%2 {hash}"), &format!("line 1: {prefix}"));
+    check(&format!("read a*@b {hash}"), "line 1: the name must have 1 to 63 of a-z, A-Z, 0-9, '.', '_', '-'");
+    check(&format!("admin a@b {hash}"), "line 1: only the roles read and write can be limited to a prefix");
+    let damaged = "line 1: kvctl's copy of the cluster's tokens is damaged here; restore the file, or delete this line";
+    check("#cluster-token {\"version\":1", damaged);
+    check("#cluster-revoked 0123456789abcdef,0123", damaged);
     let many: String = (0..=MAX_LINES).map(|number| format!("read n{number} {hash}\n")).collect();
     check(&many, "line 1026: more than 1024 tokens");
 }
 
 #[test]
-fn a_thousand_tokens_fit_and_release_0_1_0_reads_the_first_of_them() {
+fn each_of_a_thousand_tokens_is_found() {
     let name = |at: usize| if at % 10 == 9 { format!("app{at}@shop/") } else { format!("app{at}") };
     let made: Vec<_> = (0..1000)
         .map(|at: usize| {
@@ -78,22 +91,14 @@ fn a_thousand_tokens_fit_and_release_0_1_0_reads_the_first_of_them() {
         })
         .collect();
     let entries: Vec<Entry> = made.iter().map(|(_, entry)| entry.clone()).collect();
-    let text = text(&entries);
+    let text = Tokens::new(entries.clone(), TokenRegistry::default()).to_text();
     let tokens = Tokens::parse(&text).expect("a valid file");
     assert_eq!(tokens.entries(), entries);
-    for (token, entry) in &made {
-        assert_eq!(tokens.entry_of(token.secret_text().as_bytes()), Some(entry));
+    let accepted = AcceptedTokens::from(tokens);
+    for (position, (token, _)) in made.iter().enumerate() {
+        assert_eq!(accepted.position_of(token.secret_text().as_bytes()), Some(position));
     }
-    let unmarked_lines = text.lines().filter(|line| !line.starts_with('#')).count();
-    assert_eq!(unmarked_lines, MAX_UNMARKED_LINES, "that release refuses a file with more");
-}
-
-#[test]
-fn release_0_1_0_skips_a_token_of_the_role_metrics() {
-    let (token, line) = entry(Role::Metrics, "prometheus", 3);
-    let text = text(std::slice::from_ref(&line));
-    assert!(text.lines().all(|line| line.starts_with('#')), "{text}");
-    assert_eq!(Tokens::parse(&text).expect("valid").entry_of(token.secret_text().as_bytes()), Some(&line));
+    assert_eq!(accepted.position_of(b"kv_read_other"), None);
 }
 
 #[test]
@@ -141,20 +146,4 @@ fn terms_are_written_in_a_fixed_order_and_in_utc() {
 fn token_expires_exactly_at_its_expiry_time() {
     assert!(!shop_terms().is_expired(SHOP_EXPIRY - 1));
     assert!(shop_terms().is_expired(SHOP_EXPIRY));
-}
-
-#[test]
-fn commenting_out_a_line_with_terms_revokes_its_token() {
-    let (_, line) = shop_entry();
-    assert_eq!(Tokens::parse(&format!("# {line}")), Ok(Tokens::default()));
-}
-
-#[test]
-fn release_0_2_0_skips_a_token_with_terms_instead_of_ignoring_them() {
-    for name in ["app", "app@a%20b/"] {
-        let entry = entry(Role::Read, name, 1).1.with_terms(Terms::new(None, NonZeroU32::new(5)));
-        let text = text(std::slice::from_ref(&entry));
-        assert!(text.ends_with(&format!("\n#: read {name} {} rate=5\n", entry.hash)), "{text}");
-        assert_eq!((entry.owner(), Tokens::parse(&text).expect("valid").entries()), ("app", &[entry.clone()][..]));
-    }
 }

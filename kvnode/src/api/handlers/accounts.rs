@@ -1,4 +1,4 @@
-//! The account of each token, found by the token's position in its file so that a request hashes no name.
+//! The account of each token, found by the token's position in its set so that a request hashes no name.
 //!
 //! Accounts are matched by token name on a reload, so the resources that a token holds still count.
 
@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use crate::admission::{NodeCapacity, TokenAccount};
-use crate::api::tokens::{Entry, Terms, Tokens};
+use crate::api::tokens::{AcceptedToken, AcceptedTokens, Terms};
 
 /// The name of the account of requests without a token. No token can have it.
 const ANONYMOUS: &str = "(none)";
@@ -26,7 +26,7 @@ pub(super) struct Accounts {
 /// A token set with one account for each entry, in the same order.
 #[derive(Default)]
 struct AccountTable {
-    tokens: Arc<Tokens>,
+    tokens: Arc<AcceptedTokens>,
     accounts: Vec<Arc<TokenAccount>>,
 }
 
@@ -40,8 +40,8 @@ impl Accounts {
         }
     }
 
-    /// Returns the account of the token at `position` in the token file.
-    pub(super) fn for_token(&self, tokens: &Arc<Tokens>, position: usize) -> Arc<TokenAccount> {
+    /// Returns the account of the token at `position` in `tokens`.
+    pub(super) fn for_token(&self, tokens: &Arc<AcceptedTokens>, position: usize) -> Arc<TokenAccount> {
         let table = self.table.load();
         if Arc::ptr_eq(&table.tokens, tokens) {
             return Arc::clone(&table.accounts[position]);
@@ -50,29 +50,33 @@ impl Accounts {
     }
 
     /// Every account with its name and terms.
-    pub(super) fn all(&self, tokens: Option<&Arc<Tokens>>) -> Vec<(String, Terms, Arc<TokenAccount>)> {
+    pub(super) fn all(&self, tokens: Option<&Arc<AcceptedTokens>>) -> Vec<(String, Terms, Arc<TokenAccount>)> {
         let mut all = vec![(ANONYMOUS.to_owned(), Terms::default(), Arc::clone(&self.anonymous))];
         if let Some(table) = tokens.map(|tokens| self.table_for(tokens)) {
-            let entries = table.tokens.entries().iter().zip(&table.accounts);
-            all.extend(entries.map(|(entry, account)| (entry.owner().to_owned(), entry.terms(), Arc::clone(account))));
+            let entries = table.tokens.all().iter().zip(&table.accounts);
+            let by_name: BTreeMap<_, _> =
+                entries.map(|(token, account)| (&token.name, (token.terms, account))).collect();
+            all.extend(by_name.into_iter().map(|(name, (terms, account))| (name.clone(), terms, Arc::clone(account))));
         }
         all
     }
 
     /// Returns the accounts of this token set, and first replaces the stored table if it belongs to another set.
-    fn table_for(&self, tokens: &Arc<Tokens>) -> Arc<AccountTable> {
+    fn table_for(&self, tokens: &Arc<AcceptedTokens>) -> Arc<AccountTable> {
         let _reloading = self.reloading.lock();
         let old = self.table.load_full();
         if Arc::ptr_eq(&old.tokens, tokens) {
             return old;
         }
 
-        // A token that keeps its name keeps its account.
-        let by_name: BTreeMap<_, _> = old.tokens.entries().iter().map(Entry::owner).zip(&old.accounts).collect();
-        let account = |name| by_name.get(name).map_or_else(|| self.capacity.open_account(), |known| Arc::clone(known));
-        let accounts: Vec<_> = tokens.entries().iter().map(|entry| account(entry.owner())).collect();
-        for (account, terms) in accounts.iter().zip(tokens.terms()) {
+        // A token that keeps its name keeps its account, and two tokens of one name share it.
+        let names = old.tokens.all().iter().map(|token| &token.name);
+        let mut by_name: BTreeMap<_, _> = names.zip(old.accounts.iter().cloned()).collect();
+        let mut accounts = Vec::new();
+        for AcceptedToken { name, terms, .. } in tokens.all() {
+            let account = by_name.entry(name).or_insert_with(|| self.capacity.open_account());
             account.set_pacing(!terms.is_unpaced);
+            accounts.push(Arc::clone(account));
         }
 
         let table = Arc::new(AccountTable { tokens: Arc::clone(tokens), accounts });

@@ -45,6 +45,9 @@ pub(in crate::api) enum ApiAction {
     ReclaimProgress,
     Lease,
     RecordBackup,
+    ListTokens,
+    ChangeTokens,
+    ExportTokens,
     Livez,
     Readyz,
     Metrics,
@@ -80,10 +83,11 @@ impl StateAction {
 }
 
 /// The routes without a path parameter. Each accepts either GET and HEAD, or POST.
-pub(in crate::api) const FIXED_ROUTES: [(&str, ApiAction); 27] = [
+pub(in crate::api) const FIXED_ROUTES: [(&str, ApiAction); 30] = [
     ("/v1/kv", ApiAction::List),
     (WATCH_PATH, ApiAction::List),
     ("/v1/kv-open", ApiAction::Open),
+    ("/v1/kv-tokens", ApiAction::ExportTokens),
     ("/v1/batch", ApiAction::Batch),
     ("/v1/cluster", ApiAction::Cluster),
     ("/v1/health", ApiAction::Health),
@@ -103,6 +107,8 @@ pub(in crate::api) const FIXED_ROUTES: [(&str, ApiAction); 27] = [
     ("/v1/admin/reclaim", ApiAction::Reclaim),
     ("/v1/reclaim", ApiAction::ReclaimProgress),
     ("/v1/admin/lease", ApiAction::Lease),
+    ("/v1/admin/tokens", ApiAction::ListTokens),
+    ("/v1/admin/change-tokens", ApiAction::ChangeTokens),
     ("/livez", ApiAction::Livez),
     ("/readyz", ApiAction::Readyz),
     ("/metrics", ApiAction::Metrics),
@@ -149,6 +155,7 @@ impl ApiAction {
             Self::Metrics => Some(Role::Metrics),
             // Recording a backup needs only the role that making one does.
             Self::RecordBackup | Self::Terraform(StateAction::Read) => Some(Role::Read),
+            Self::ListTokens => Some(Role::Admin),
             Self::Terraform(_) => Some(Role::Write),
             Self::Write | Self::Delete => Some(Role::Write),
             _ if matches!(self.operation(), Operation::Admin) => Some(Role::Admin),
@@ -158,8 +165,9 @@ impl ApiAction {
 
     /// Whether the route takes `?node=NAME`, which has another node handle the request.
     pub(super) fn is_relayable(self) -> bool {
-        // Load balancers forward `Open`, and must not reach the relay through it.
-        self == Self::Metrics || (self != Self::Open && matches!(self.operation(), Operation::View | Operation::Admin))
+        // Load balancers forward these, and must not reach the relay through them.
+        let is_forwarded = matches!(self, Self::Open | Self::ExportTokens);
+        self == Self::Metrics || (!is_forwarded && matches!(self.operation(), Operation::View | Operation::Admin))
     }
 
     /// Whether this is a client operation on keys.
@@ -184,6 +192,8 @@ impl ApiAction {
             | Self::RingHistory
             | Self::Load
             | Self::ReclaimProgress
+            | Self::ListTokens
+            | Self::ExportTokens
             | Self::Nodes
             | Self::Partitions => Operation::View,
             Self::Bootstrap
@@ -196,6 +206,7 @@ impl ApiAction {
             | Self::Compact
             | Self::Reclaim
             | Self::RecordBackup
+            | Self::ChangeTokens
             | Self::Lease => Operation::Admin,
             Self::Livez | Self::Readyz | Self::Metrics | Self::Version | Self::OpenApi | Self::Dashboard => {
                 Operation::Probe

@@ -252,6 +252,15 @@ pub(super) fn describe(parts: &Parts, detail: impl FnOnce() -> String) {
     update_line(parts, |line| line.detail = Some(detail()));
 }
 
+/// Logs what a request has done to the tokens. These lines have no rate limit, because each change needs its author.
+pub(super) fn log_token_changes(parts: &Parts, details: impl Iterator<Item = String>) {
+    let Some(context) = parts.extensions.get::<Arc<AuditContext>>() else { return };
+    for detail in details {
+        let (action, token) = ("token-change", &context.token);
+        tracing::info!(target: TARGET, action, token, client = %context.client, outcome = "ok", detail, "audit");
+    }
+}
+
 /// Marks the unlock of a Terraform state as one that does not come from the holder.
 pub(super) fn mark_forced_unlock(parts: &Parts, key: &[u8]) {
     update_line(parts, |line| line.kind = Some(AuditKind::ForcedUnlock));

@@ -17,7 +17,7 @@ use http::{HeaderMap, HeaderValue, header};
 use super::action::ApiAction;
 use super::forwarded::TrustedProxies;
 use crate::api::problem::{ApiError, FORBIDDEN, NOT_AUTHENTICATED};
-use crate::api::tokens::{Role, Terms, Tokens};
+use crate::api::tokens::{AcceptedTokens, Role, Terms, TokenHash};
 use crate::runtime::clock;
 
 /// The interval between log warnings about expiring tokens.
@@ -33,7 +33,7 @@ pub(super) const INSUFFICIENT_SCOPE_CHALLENGE: HeaderValue =
 #[derive(Clone)]
 pub(crate) struct AccessPolicy {
     /// The accepted tokens; `None` if authentication is off.
-    tokens: Option<Arc<ArcSwap<Tokens>>>,
+    tokens: Option<Arc<ArcSwap<AcceptedTokens>>>,
     open_metrics: bool,
     /// The proxies whose `X-Forwarded-For` is trusted.
     proxies: Arc<TrustedProxies>,
@@ -48,10 +48,16 @@ impl AccessPolicy {
         Self { tokens: None, open_metrics: true, proxies: Arc::default(), generation: Arc::default() }
     }
 
-    /// Requires a token, except for `/metrics` if `open_metrics` is set.
+    /// Requires one of the tokens in a set that its owner replaces.
     #[must_use]
-    pub(crate) fn with_tokens(tokens: Tokens, open_metrics: bool) -> Self {
-        Self { tokens: Some(Arc::new(ArcSwap::from_pointee(tokens))), open_metrics, ..Self::open() }
+    pub(crate) fn following(tokens: Arc<ArcSwap<AcceptedTokens>>) -> Self {
+        Self { tokens: Some(tokens), open_metrics: false, ..Self::open() }
+    }
+
+    /// Requires a token of this file, except for `/metrics` if `open_metrics` is set.
+    #[cfg(test)]
+    pub(crate) fn with_tokens(tokens: crate::api::tokens::Tokens, open_metrics: bool) -> Self {
+        Self { open_metrics, ..Self::following(Arc::new(ArcSwap::from_pointee(tokens.into()))) }
     }
 
     /// Trusts `X-Forwarded-For` from proxies in these networks, given as address and prefix length.
@@ -65,12 +71,9 @@ impl AccessPolicy {
         self.proxies.client(peer, headers)
     }
 
-    /// Replaces the token set. Has no effect if authentication is off.
-    pub(crate) fn replace_tokens(&self, tokens: Tokens) {
-        if let Some(current) = &self.tokens {
-            log_expiries(&tokens);
-            current.store(Arc::new(tokens));
-        }
+    #[cfg(test)]
+    pub(crate) fn replace_tokens(&self, tokens: crate::api::tokens::Tokens) {
+        self.tokens.as_ref().expect("authentication is on").store(Arc::new(tokens.into()));
     }
 
     /// Ends the open connections gracefully, because a CA with which they may have been made is no longer trusted.
@@ -83,24 +86,29 @@ impl AccessPolicy {
     }
 
     /// Returns the current token set, or `None` if authentication is off.
-    pub(super) fn tokens(&self) -> Option<Arc<Tokens>> {
+    pub(super) fn tokens(&self) -> Option<Arc<AcceptedTokens>> {
         self.tokens.as_ref().map(|tokens| tokens.load_full())
     }
 
     /// The name of the token in an `Authorization` header; none if this node does not know the token.
     pub(super) fn owner_of(&self, authorization: &HeaderValue) -> Option<String> {
         let headers = HeaderMap::from_iter([(header::AUTHORIZATION, authorization.clone())]);
-        Some(self.tokens()?.entry_of(bearer_token(&headers)?)?.owner().to_owned())
+        let tokens = self.tokens()?;
+        Some(tokens.all()[tokens.position_of(bearer_token(&headers)?)?].name.clone())
     }
 
     pub(super) fn metrics_are_open(&self) -> bool {
         self.open_metrics
     }
 
-    /// Requires a token with at least this role. Returns the token's key prefix, if any, which `scope` enforces.
-    pub(super) fn require(&self, role: Role, headers: &HeaderMap) -> Result<Option<Vec<u8>>, ApiError> {
-        let prefix = |tokens: &Arc<Tokens>, position: usize| tokens.entries()[position].prefix().map(Cow::into_owned);
-        Ok(self.authorize(role, headers, prefix)?.flatten())
+    /// Requires a token with at least this role on some keys. `scope` checks which.
+    pub(super) fn require(&self, role: Role, headers: &HeaderMap) -> Result<(), ApiError> {
+        self.authorize(role, headers, |_, _| ()).map(drop)
+    }
+
+    /// Returns the hash of the request's token.
+    pub(super) fn hash_of(&self, headers: &HeaderMap) -> Option<TokenHash> {
+        self.tokens.as_ref().and(bearer_token(headers)).map(TokenHash::of)
     }
 
     /// Checks that the request's token is valid and has `role`. Returns the result of `found`, which gets the token set
@@ -109,7 +117,7 @@ impl AccessPolicy {
         &self,
         role: Role,
         headers: &HeaderMap,
-        found: impl FnOnce(&Arc<Tokens>, usize) -> T,
+        found: impl FnOnce(&Arc<AcceptedTokens>, usize) -> T,
     ) -> Result<Option<T>, ApiError> {
         let Some(tokens) = &self.tokens else {
             return Ok(None);
@@ -123,8 +131,9 @@ impl AccessPolicy {
             return Err(not_authenticated("the token is not one of this node's", INVALID_TOKEN_CHALLENGE));
         };
 
-        let held = tokens.entries()[position].role;
-        let terms = tokens.terms()[position];
+        let token = &tokens.all()[position];
+        token.mark_used();
+        let (held, terms) = (token.role, token.terms);
         if is_expired(terms) {
             let detail = format!("the token expired at {}", terms.expiry_text().unwrap_or_default());
             return Err(not_authenticated(detail, INVALID_TOKEN_CHALLENGE)
@@ -139,24 +148,23 @@ impl AccessPolicy {
 
     /// Logs a warning for each token that has expired or soon will, now and once a day, until it is dropped.
     pub(crate) async fn warn_of_expiry(self) {
-        while let Some(tokens) = self.tokens() {
-            log_expiries(&tokens);
+        loop {
+            self.log_expiries();
             clock::sleep(EXPIRY_WARNING_INTERVAL).await;
         }
     }
-}
 
-/// Warns of tokens that have expired or soon will. It runs daily and at each reload, because a new token may expire
-/// before the next daily run.
-fn log_expiries(tokens: &Tokens) {
-    let now = clock::wall_micros() / 1_000_000;
-    for (entry, terms) in tokens.entries().iter().zip(tokens.terms()) {
-        let token = entry.owner();
-        let at = terms.expiry_text();
-        if terms.is_expired(now) {
-            tracing::warn!(token, at, "a token has expired; rotate or revoke it");
-        } else if terms.expires_soon(now) {
-            tracing::warn!(token, at, "a token expires soon; replace it: kvctl token rotate NAME --expires 90d");
+    /// Warns of tokens that have expired or soon will.
+    pub(crate) fn log_expiries(&self) {
+        let Some(tokens) = self.tokens() else { return };
+        let now = clock::wall_micros() / 1_000_000;
+        for accepted in tokens.all() {
+            let (token, at) = (&accepted.name, accepted.terms.expiry_text());
+            if accepted.terms.is_expired(now) {
+                tracing::warn!(token, at, "a token has expired; rotate or revoke it");
+            } else if accepted.terms.expires_soon(now) {
+                tracing::warn!(token, at, "a token expires soon; replace it: kvctl token rotate NAME --expires 90d");
+            }
         }
     }
 }

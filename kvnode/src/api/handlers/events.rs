@@ -29,7 +29,7 @@ use crate::api::limits::MAX_CONNECTION_WATCHES;
 use crate::api::problem::{ApiError, NO_RING, NO_RING_HINT, OVERLOADED, QUORUM_UNAVAILABLE};
 use crate::api::response::{HttpResponse, ResponseEvents, with_content_type};
 use crate::api::session::ConnectionSession;
-use crate::api::tokens::{Role, Terms, Tokens};
+use crate::api::tokens::{AcceptedTokens, Role, Terms};
 use crate::api::types::{ListItem, times};
 use crate::node::service::NodeService;
 use crate::node::watch::{WatchError, WatchNotice, WatchQuery, WatchStart, WatchedChange};
@@ -192,7 +192,9 @@ struct WatchAuthorization {
     /// The watch request's headers, reduced to `Authorization`.
     headers: HeaderMap,
     prefix: Bytes,
-    last_checked_tokens: Option<Arc<Tokens>>,
+    last_checked_tokens: Option<Arc<AcceptedTokens>>,
+    /// The token's position in that set.
+    position: usize,
     terms: Terms,
     generation: u64,
 }
@@ -209,6 +211,7 @@ impl WatchAuthorization {
             headers: token_headers,
             prefix,
             last_checked_tokens: None,
+            position: 0,
             terms: Terms::default(),
             generation: access.generation(),
         }
@@ -225,14 +228,20 @@ impl WatchAuthorization {
         let tokens = self.access.tokens();
         let is_same_token_set = self.last_checked_tokens.as_ref().map(Arc::as_ptr) == tokens.as_ref().map(Arc::as_ptr);
         if is_same_token_set {
+            // An open watch counts as a use of its token.
+            if let Some(token) = tokens.as_ref().and_then(|tokens| tokens.all().get(self.position)) {
+                token.mark_used();
+            }
             return !auth::is_expired(self.terms);
         }
 
         // This token set has not been checked yet. The token may be gone from it, or have another prefix or expiry.
         self.last_checked_tokens = tokens;
         let authorized = self.access.authorize(Role::Read, &self.headers, |tokens, position| {
-            self.terms = tokens.terms()[position];
-            tokens.entries()[position].prefix().is_none_or(|scope| self.prefix.starts_with(&scope))
+            let token = &tokens.all()[position];
+            (self.position, self.terms) = (position, token.terms);
+            let grants = token.limiting_grants.as_deref();
+            grants.is_none_or(|grants| super::scope::allows_key(grants, Role::Read, &self.prefix))
         });
         match authorized {
             Ok(Some(is_in_scope)) => is_in_scope,
@@ -403,10 +412,10 @@ mod tests {
 
     #[test]
     fn watch_ends_when_token_is_revoked_narrowed_or_expired() {
-        use crate::api::tokens::{Entry, Token};
+        use crate::api::tokens::{Entry, Token, Tokens};
         let (token, other) = (Token::from_random(Role::Read, [1; 32]), Token::from_random(Role::Read, [2; 32]));
         let tokens = |limit: &[u8], token: &Token| {
-            let line = Entry::limited(Role::Read, "who", limit, token.hash()).to_string();
+            let line = Entry::limited(Role::Read, "who", limit, token.hash()).line();
             Tokens::parse(&line).expect("valid")
         };
         let access = AccessPolicy::with_tokens(tokens(b"", &token), false);

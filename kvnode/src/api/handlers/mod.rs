@@ -5,7 +5,8 @@
 //! and `load` for operators; `health`, `probes`, `quorum` and `ui` for monitoring. `audit` writes the audit log.
 //! Handlers share `state`, and key handlers get a ticket on the token's account (`accounts`). `terraform` is the state
 //! backend. Retries rely on `idempotency_key`, `keyed_write` and `issue_time`, and `locate` leads clients to a replica.
-//! `relay` passes a request on to another node. `internal_keys` keeps our own keys out of listings and watches.
+//! `tokens` manages them, and `relay` passes a request on to another node.
+//! `internal_keys` keeps our own keys out of listings and watches.
 
 mod accounts;
 pub(super) mod action;
@@ -49,6 +50,7 @@ mod slow;
 mod state;
 mod terraform;
 mod timestamps;
+mod tokens;
 mod update;
 
 pub(crate) use kvnode_dashboard as ui;

@@ -314,6 +314,7 @@ impl Modify for BearerToken {
         super::terraform::read, super::terraform::write, super::terraform::delete,
         super::backup::record, super::ring::change, super::ring::force_recovery,
         super::health::health, super::ring::history, super::load::load, super::repair::repair, super::repair::compact, super::restore::open,
+        super::tokens::list, super::tokens::change, super::tokens::export,
         super::repair::reclaim, super::repair::reclaim_progress,
         super::probes::livez, super::probes::readyz, super::probes::metrics, super::probes::version, super::probes::openapi,
     ),

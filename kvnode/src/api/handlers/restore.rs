@@ -35,7 +35,7 @@ pub(super) fn require_open<S: NodeService>(
 ) -> Result<(), ApiError> {
     match api.node.is_closed() {
         Some(false) => Ok(()),
-        Some(true) if is_restore_request(parts) => api.shared.access.require(Role::Admin, &parts.headers).map(drop),
+        Some(true) if is_restore_request(parts) => api.shared.access.require(Role::Admin, &parts.headers),
         Some(true) => Err(ApiError::new(RESTORING, "it serves no client until its backup is loaded")
             .with_hint("try again later; if the restore was interrupted, see: kvctl cluster status")),
         // A closed ring could otherwise arrive while the request's body is read.

@@ -1,8 +1,10 @@
-//! Enforces prefix-limited tokens: a request stays within the token's prefix or is rejected as a whole.
+//! Enforces prefix-limited tokens: a request stays within the token's grants or is rejected as a whole.
 //!
 //! The check runs after the role check and before any work. Handlers are unaware of it, so keys are parsed a second
 //! time here; only requests with limited tokens pay for that. Views, probes and metrics expose no keys, so only the
 //! role matters for them.
+
+use std::sync::Arc;
 
 use http::request::Parts;
 
@@ -10,26 +12,30 @@ use super::action::ApiAction;
 use super::{auth, events, kv, list, terraform};
 use crate::api::key_text;
 use crate::api::problem::{ApiError, FORBIDDEN};
+use crate::api::tokens::{Grant, Role, allows};
 use crate::api::types::BatchOperation;
 
-/// The token's key prefix, stored in the request's extensions.
+/// The token's grants, stored in the request's extensions.
 #[derive(Clone)]
-struct TokenPrefix(Vec<u8>);
+struct TokenGrants(Arc<[Grant]>);
 
-/// Rejects a request that reaches outside the token's key prefix.
-pub(super) fn check_request(action: ApiAction, parts: &mut Parts, prefix: Vec<u8>) -> Result<(), ApiError> {
+/// Rejects a request that none of the token's grants covers.
+pub(super) fn check_request(action: ApiAction, parts: &mut Parts, grants: Arc<[Grant]>) -> Result<(), ApiError> {
+    let role = action.role().unwrap_or(Role::Read);
     let inside = match action {
         ApiAction::Get | ApiAction::Write | ApiAction::Delete => {
-            kv::key_from_path(parts)?.as_bytes().starts_with(&prefix)
+            allows_key(&grants, role, kv::key_from_path(parts)?.as_bytes())
         }
-        ApiAction::List if events::is_watch_request(parts) => events::watched_prefix(parts)?.starts_with(&prefix),
+        ApiAction::List if events::is_watch_request(parts) => {
+            allows_key(&grants, role, &events::watched_prefix(parts)?)
+        }
         ApiAction::List => {
             let (_format, range) = list::parse_parameters(parts.uri.query())?;
-            range.is_within(&prefix)
+            allows(&grants, role, |prefix| prefix.is_empty() || range.is_within(prefix))
         }
-        ApiAction::Terraform(_) => terraform::state_key_from_path(parts)?.as_bytes().starts_with(&prefix),
-        // A backup made with such a token cannot cover all keys.
-        ApiAction::RecordBackup => false,
+        ApiAction::Terraform(_) => allows_key(&grants, role, terraform::state_key_from_path(parts)?.as_bytes()),
+        // These are for a backup of all keys.
+        ApiAction::RecordBackup | ApiAction::ExportTokens => allows(&grants, role, <[u8]>::is_empty),
         // A batch is checked once its body has been read. The others expose no keys, or need the admin role.
         ApiAction::Batch
         | ApiAction::Cluster
@@ -50,6 +56,8 @@ pub(super) fn check_request(action: ApiAction, parts: &mut Parts, prefix: Vec<u8
         | ApiAction::Reclaim
         | ApiAction::ReclaimProgress
         | ApiAction::Lease
+        | ApiAction::ListTokens
+        | ApiAction::ChangeTokens
         | ApiAction::Livez
         | ApiAction::Readyz
         | ApiAction::Metrics
@@ -59,31 +67,46 @@ pub(super) fn check_request(action: ApiAction, parts: &mut Parts, prefix: Vec<u8
     };
 
     if !inside {
-        let refused = outside_prefix_error(&prefix);
-        let hint = || format!("list them with ?prefix={}", key_text::encode(&prefix));
+        let refused = outside_prefix_error(&grants, role);
+        let hint = || format!("list them with ?prefix={}", key_text::encode(&grants[0].prefix));
         return Err(if action == ApiAction::List { refused.with_hint(hint()) } else { refused });
     }
 
-    // `check_batch` finds the prefix here.
-    parts.extensions.insert(TokenPrefix(prefix));
+    // `check_batch` finds the grants here.
+    if action == ApiAction::Batch {
+        parts.extensions.insert(TokenGrants(grants));
+    }
     Ok(())
 }
 
-fn outside_prefix_error(prefix: &[u8]) -> ApiError {
-    ApiError::new(FORBIDDEN, format!("the token is only for keys that begin with {}", key_text::encode(prefix)))
+/// Whether a grant covers a key, and so all keys that begin with it.
+pub(super) fn allows_key(grants: &[Grant], role: Role, key: &[u8]) -> bool {
+    allows(grants, role, |prefix| key.starts_with(prefix))
+}
+
+fn outside_prefix_error(grants: &[Grant], role: Role) -> ApiError {
+    let sufficient = grants.iter().filter(|grant| grant.role >= role);
+    let prefixes = Vec::from_iter(sufficient.map(|grant| key_text::encode(&grant.prefix))).join(" or ");
+    let only_reads_some = grants.iter().any(|grant| grant.role < role);
+    let limit = if only_reads_some { "may write only" } else { "is only for" };
+    ApiError::new(FORBIDDEN, format!("the token {limit} keys that begin with {prefixes}"))
         .with_header(http::header::WWW_AUTHENTICATE, auth::INSUFFICIENT_SCOPE_CHALLENGE)
 }
 
-/// Rejects a batch if any of its keys is outside the token's prefix.
+/// Rejects a batch if the token's grants do not cover one of its operations.
 pub(super) fn check_batch(parts: &Parts, operations: &[BatchOperation]) -> Result<(), ApiError> {
-    let Some(TokenPrefix(prefix)) = parts.extensions.get() else { return Ok(()) };
-    // An invalid key fails only its own operation, as in any batch.
-    let is_outside = |key: &str| kv::parse_key(key).is_ok_and(|key| !key.as_bytes().starts_with(prefix));
-    if operations.iter().any(|operation| is_outside(operation_key(operation))) {
-        Err(outside_prefix_error(prefix))
-    } else {
-        Ok(())
+    let Some(TokenGrants(grants)) = parts.extensions.get() else { return Ok(()) };
+    // A token that may write nothing gets the error for its role instead.
+    let may_write = allows(grants, Role::Write, |_| true);
+    for operation in operations {
+        let is_write = may_write && !matches!(operation, BatchOperation::Get { .. });
+        let role = if is_write { Role::Write } else { Role::Read };
+        // An invalid key fails only its own operation, as in any batch.
+        if kv::parse_key(operation_key(operation)).is_ok_and(|key| !allows_key(grants, role, key.as_bytes())) {
+            return Err(outside_prefix_error(grants, role));
+        }
     }
+    Ok(())
 }
 
 pub(super) fn operation_key(operation: &BatchOperation) -> &str {

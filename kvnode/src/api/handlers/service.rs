@@ -4,7 +4,6 @@
 //! share of memory and of the operations in flight. A rejected request therefore costs little, and a slow upload does
 //! not count as an operation in flight. Probes, and an admin's requests other than those on keys, skip every limit.
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -31,7 +30,7 @@ use crate::api::problem::{ApiError, NOT_AUTHENTICATED, OVERLOADED, RATE_LIMITED}
 pub(crate) use crate::api::response::HttpResponse;
 use crate::api::response::header_value;
 use crate::api::session::ConnectionSession;
-use crate::api::tokens::Role;
+use crate::api::tokens::{Grant, Role};
 use crate::metrics::Operation;
 use crate::node::service::NodeService;
 use crate::runtime::clock;
@@ -59,7 +58,8 @@ struct TokenGrant {
     account: Arc<TokenAccount>,
     role: Role,
     rate: Option<NonZeroU32>,
-    prefix: Option<Vec<u8>>,
+    /// `None` if the role holds for all keys.
+    limiting_grants: Option<Arc<[Grant]>>,
 }
 
 impl<S: NodeService> Api<S> {
@@ -186,23 +186,27 @@ impl<S: NodeService> Api<S> {
     /// anonymous account with the admin role, so that nothing is restricted.
     fn authenticate(&self, required_role: Option<Role>, parts: &Parts) -> Result<TokenGrant, ApiError> {
         let accounts = &self.shared.accounts;
-        let anonymous =
-            || TokenGrant { account: Arc::clone(&accounts.anonymous), role: Role::Admin, rate: None, prefix: None };
+        let anonymous = || TokenGrant {
+            account: Arc::clone(&accounts.anonymous),
+            role: Role::Admin,
+            rate: None,
+            limiting_grants: None,
+        };
         let Some(required_role) = required_role else { return Ok(anonymous()) };
 
         let grant = self.shared.access.authorize(required_role, &parts.headers, |tokens, position| {
-            let entry = &tokens.entries()[position];
+            let token = &tokens.all()[position];
             TokenGrant {
                 account: accounts.for_token(tokens, position),
-                role: entry.role,
-                rate: tokens.terms()[position].rate,
-                prefix: entry.prefix().map(Cow::into_owned),
+                role: token.role,
+                rate: token.terms.rate,
+                limiting_grants: token.limiting_grants.clone(),
             }
         })?;
         Ok(grant.unwrap_or_else(anonymous))
     }
 
-    /// Checks the token's role and prefix, and its limits on connections and rate. `is_lock_upkeep` marks the renewal
+    /// Checks the token's grants, and its limits on connections and rate. `is_lock_upkeep` marks the renewal
     /// or release of a lock, which has an account of its own so that the token's other requests cannot starve it.
     fn authorize_caller(
         &self,
@@ -216,8 +220,8 @@ impl<S: NodeService> Api<S> {
         let mut grant = self.authenticate(required_role, parts)?;
         grant.account.count_request();
 
-        if let Some(prefix) = grant.prefix.take() {
-            scope::check_request(action, parts, prefix)?;
+        if let Some(grants) = grant.limiting_grants.take() {
+            scope::check_request(action, parts, grants)?;
         }
 
         // A retry may repeat a write that took effect, so its refusal must not claim "not applied".
@@ -343,6 +347,9 @@ impl<S: NodeService> Api<S> {
             ApiAction::ReclaimProgress => repair::reclaim_progress(self, parts),
             ApiAction::Lease => cluster::lease(self, parts, body).await,
             ApiAction::RecordBackup => super::backup::record(self, parts, body).await,
+            ApiAction::ListTokens => super::tokens::list(self, parts).await,
+            ApiAction::ChangeTokens => super::tokens::change(self, parts, body).await,
+            ApiAction::ExportTokens => super::tokens::export(self, parts),
             ApiAction::Cluster => cluster::cluster(self, parts),
             ApiAction::Health => health::health(self, parts).await,
             ApiAction::Ring => cluster::ring(self, parts),

@@ -118,3 +118,50 @@ async fn ambiguous_headers_are_refused() {
     send_request(&api, "PUT /v1/kv/a", &[("content-encoding", "gzip"), ("content-encoding", "br")], "v").await;
     assert_eq!(send_request(&api, "GET /v1/kv/a", &[], "").await.headers["content-encoding"], "gzip, br");
 }
+
+#[tokio::test]
+async fn each_request_needs_one_grant_that_covers_it() {
+    use crate::api::tokens::{Grant, StoredToken, Terms, TokenDefinition, TokenHash, TokenRegistry, Tokens};
+    let all = ["read", "read:a/", "read:b/", "write:a/", "write:a/b/", "write:b/"];
+    for chosen in 1..1 << all.len() {
+        let chosen: Vec<&str> = (0..all.len()).filter(|at| chosen >> at & 1 == 1).map(|at| all[at]).collect();
+        let grants = chosen.iter().map(|text| Grant::parse(text).unwrap()).collect();
+        let token = TokenDefinition::new("app", TokenHash::of(b"secret"), grants, Terms::default());
+        let tokens = vec![StoredToken { version: 1, token, created_by: None, line: None }];
+        let file = Tokens::new(Vec::new(), TokenRegistry { tokens, ..TokenRegistry::default() });
+        let access = crate::api::auth::AccessPolicy::with_tokens(file, false);
+        let api = super::api_with_access(&FakeNode::default(), access, Limits::default());
+        let is_allowed = async |line: &str, body: String| {
+            let status = send_request(&api, line, &[("authorization", "Bearer secret")], body).await.status;
+            assert!(status.as_u16() < 400 || [403, 404].contains(&status.as_u16()), "{line}: {status}");
+            status != 403
+        };
+        let covers = |role: &str, key: &str| {
+            let mut prefixes = chosen.iter().filter_map(|grant| grant.strip_prefix(role));
+            prefixes.any(|prefix| key.starts_with(prefix.trim_start_matches(':')))
+        };
+        let may_read = |key| covers("read", key) || covers("write", key);
+
+        for key in ["a/k", "a/b/k", "b/k", "k"] {
+            for line in [
+                format!("GET /v1/kv/{key}"),
+                format!("GET /v1/kv?prefix={key}"),
+                format!("HEAD /v1/kv-watch?prefix={key}"),
+            ] {
+                assert_eq!(is_allowed(&line, String::new()).await, may_read(key), "{chosen:?}: {line}");
+            }
+            for method in ["PUT", "DELETE"] {
+                let line = format!("{method} /v1/kv/{key}");
+                assert_eq!(is_allowed(&line, String::new()).await, covers("write", key), "{chosen:?}: {line}");
+            }
+            let batch =
+                format!(r#"{{"operations":[{{"op":"get","key":"b/j"}},{{"op":"put","key":"{key}","value":""}}]}}"#);
+            let expected = may_read("b/j") && covers("write", key);
+            assert_eq!(is_allowed("POST /v1/batch", batch).await, expected, "{chosen:?}: {key}");
+        }
+        for line in ["GET /v1/kv?start=a/&end=b0", "GET /v1/kv-tokens"] {
+            assert_eq!(is_allowed(line, String::new()).await, may_read(""), "{chosen:?}: {line}");
+        }
+        assert!(!is_allowed("GET /v1/admin/tokens", String::new()).await);
+    }
+}

@@ -20,7 +20,7 @@ fn api_with_terms(terms: Terms) -> (Api<FakeNode>, AccessPolicy) {
 
 fn tokens_with(terms: Terms) -> Tokens {
     let limit = |entry: &Entry| if entry.role == Role::Write { entry.clone().with_terms(terms) } else { entry.clone() };
-    Tokens::parse(&crate::api::tokens::text(&tokens().entries().iter().map(limit).collect::<Vec<_>>())).expect("valid")
+    Tokens::new(tokens().entries().iter().map(limit).collect(), Default::default())
 }
 
 #[tokio::test]

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use kvnode_api::tokens::{TokenChange, TokenHash, TokenRegistry};
 use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument, ReclaimDocument};
+use kvnode_api::types::{TokenChangeDocument, TokenListDocument};
 use parking_lot::Mutex;
 use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName, PartitionId};
 use protocol::key::Key;
@@ -27,6 +29,7 @@ use crate::node::operation::{
 use crate::node::service::{
     BootstrapError, BootstrapOutcome, BootstrapParams, ClusterView, EpochView, LeaseError, LocalView, NodeService,
     NodeView, ProbeCheck, RecoveryOutcome, RelayError, RingChange, RingChangeError, RingChangeOutcome,
+    TokenChangeError,
 };
 use crate::node::watch::{NoticeStream, WatchError, WatchNotice, WatchQuery, WatchedChange};
 
@@ -338,6 +341,22 @@ impl NodeService for FakeNode {
 
     async fn record_backup(&self, _request: BackupRequest) -> Result<BackupDocument, String> {
         Err("this node has no store".to_owned())
+    }
+
+    async fn list_tokens(&self, caller: Option<TokenHash>) -> TokenListDocument {
+        TokenListDocument { caller, ..TokenListDocument::default() }
+    }
+
+    async fn change_tokens(
+        &self,
+        _: TokenChange,
+        _: Option<TokenHash>,
+    ) -> Result<TokenChangeDocument, TokenChangeError> {
+        Err(TokenChangeError::NotStored)
+    }
+
+    fn token_registry(&self) -> TokenRegistry {
+        TokenRegistry::default()
     }
 
     async fn relay(&self, _peer: NodeId, _request: Bytes, _deadline: Instant) -> Result<Bytes, RelayError> {

@@ -553,12 +553,12 @@ async fn typed_client_calls_key_view_and_admin_routes() {
 
 #[tokio::test]
 async fn the_client_waits_out_a_rate_limit() {
-    use crate::api::tokens::{Terms, Tokens, text};
+    use crate::api::tokens::{Terms, Tokens};
     let server = serve(Limits::default());
     let limit =
         |entry: &crate::api::tokens::Entry| entry.clone().with_terms(Terms::new(None, std::num::NonZeroU32::new(1)));
-    let limited = text(&super::tokens().entries().iter().map(limit).collect::<Vec<_>>());
-    server.api.shared.access.replace_tokens(Tokens::parse(&limited).expect("valid"));
+    let limited = Tokens::new(super::tokens().entries().iter().map(limit).collect(), Default::default());
+    server.api.shared.access.replace_tokens(limited);
     let (client, options) = (server.client(Role::Write), PutOptions::default());
     let put = || client.put(b"k", Bytes::from_static(b"v"), &options);
     let (first, second) = tokio::join!(put(), put());

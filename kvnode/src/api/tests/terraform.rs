@@ -256,7 +256,7 @@ async fn basic_authentication_works_only_on_terraform_routes() {
 #[tokio::test]
 async fn the_prefix_of_a_token_applies_to_the_key_of_the_state() {
     let entry = Entry { role: Role::Write, name: "shop@terraform/shop/".to_owned(), hash: limited_token().hash() };
-    let for_states = Tokens::parse(&format!("{entry}\n")).expect("valid tokens");
+    let for_states = Tokens::parse(&entry.line()).expect("valid tokens");
     let authorization = basic_auth_header(limited_token().secret_text());
     // The second set limits the same token to `shop/`.
     for (tokens, expected) in [(for_states, [200, 403]), (tokens(), [403, 403])] {

@@ -140,8 +140,13 @@ impl Replica {
 
     /// Whether a quorum of every partition is connected. True without a ring, as there is no peer to wait for.
     pub(in crate::node) fn has_connected_quorums(&self) -> bool {
+        self.has_quorums_among(|node| node == self.id || self.peers.is_connected(node))
+    }
+
+    /// Whether the nodes that `is_included` accepts are a quorum of every partition. True without a ring.
+    pub(in crate::node) fn has_quorums_among(&self, is_included: impl Fn(NodeId) -> bool) -> bool {
         let Some(ring) = self.ring() else { return true };
-        let reached = |node: &RingNode| node.id == self.id || self.peers.is_connected(node.id);
+        let reached = |node: &RingNode| is_included(node.id);
         let required = Consistency::Quorum.required(ring.replica_count());
         (0..ring.partitioner().count()).all(|partition| ring.copies_among(PartitionId(partition), reached) >= required)
     }

@@ -41,8 +41,12 @@ impl CredentialReports {
     }
 
     /// Returns all reports by node id. The time since a peer's report arrived is added to its `unchanged_seconds`.
-    pub(super) fn all(&self, local: &LocalIdentity) -> BTreeMap<String, CredentialReport> {
-        let own = self.own(local);
+    pub(super) fn all(
+        &self,
+        local: &LocalIdentity,
+        token_expiries: BTreeMap<String, Option<u64>>,
+    ) -> BTreeMap<String, CredentialReport> {
+        let own = CredentialReport { token_expiries, ..self.own(local) };
         let mut reports = BTreeMap::new();
         for (peer, (report, received_at)) in &*self.peers.lock() {
             let unchanged_seconds = report.unchanged_seconds.saturating_add(received_at.elapsed().as_secs());

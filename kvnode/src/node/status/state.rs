@@ -24,6 +24,7 @@ use crate::node::parts::NodeParts;
 use crate::node::repair::state::Repair;
 use crate::node::replica::state::Replica;
 use crate::node::ring::state::RingState;
+use crate::node::tokens::state::TokenState;
 use crate::node::watch::state::WatchHub;
 use crate::peer::client::PeerPool;
 use crate::runtime::clock;
@@ -43,6 +44,7 @@ pub(in crate::node) struct StatusState {
     pub(super) ring_state: Arc<RingState>,
     pub(super) watch: Arc<WatchHub>,
     pub(super) outcomes: Arc<Outcomes>,
+    pub(super) tokens: Arc<TokenState>,
     pub(super) started_at: Instant,
     /// The node's start time on the wall clock, in microseconds.
     pub(super) started_micros: u64,
@@ -65,23 +67,24 @@ pub(in crate::node) struct StatusState {
 impl StatusState {
     pub(in crate::node) fn new(
         parts: &NodeParts,
-        members: &Arc<Members>,
         replica: &Arc<Replica>,
         repair: &Arc<Repair>,
         ring_state: &Arc<RingState>,
         watch: &Arc<WatchHub>,
         outcomes: &Arc<Outcomes>,
+        tokens: &Arc<TokenState>,
     ) -> Self {
         Self {
             id: parts.id,
             storage: parts.storage.clone(),
             peers: parts.peers.clone(),
-            members: Arc::clone(members),
+            members: Arc::clone(&tokens.members),
             replica: Arc::clone(replica),
             repair: Arc::clone(repair),
             ring_state: Arc::clone(ring_state),
             watch: Arc::clone(watch),
             outcomes: Arc::clone(outcomes),
+            tokens: Arc::clone(tokens),
             started_at: clock::monotonic_now(),
             started_micros: clock::wall_micros(),
             corrupt: AtomicBool::new(false),

@@ -28,7 +28,7 @@ use super::clocks::{ClockReference, PeerClockEstimate};
 use super::handshake::LocalIdentity;
 use super::latency::{LatencyRecorder, PeerLatency};
 use super::tls::PeerTls;
-use super::wire::{ConnectionPurpose, PUTS_WIRE_VERSION};
+use super::wire::{ConnectionPurpose, PUTS_WIRE_VERSION, TOKENS_WIRE_VERSION};
 use super::{CallError, PeerIdentity, PeerReply, PeerRequest, ReplySink, TrafficClass};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
@@ -353,6 +353,11 @@ impl PeerPool {
     /// Whether a peer understands `Put` and `SettledPuts`, which release 0.8.0 does not.
     pub(crate) fn takes_puts(&self, peer: NodeId) -> bool {
         self.wire_version(peer) >= PUTS_WIRE_VERSION
+    }
+
+    /// Whether a peer ran release 0.8.0 at its last handshake, which does not understand `Tokens`.
+    pub(crate) fn lacks_tokens(&self, peer: NodeId) -> bool {
+        (1..TOKENS_WIRE_VERSION).contains(&self.wire_version(peer))
     }
 
     /// Returns a peer's recent read latency; `None` until there are enough samples.

@@ -38,6 +38,8 @@ pub(crate) const WIRE_VERSION: u16 = 6;
 pub(crate) const OLDEST_WIRE_VERSION: u16 = 5;
 /// The first version with `Put` and `SettledPuts`.
 pub(crate) const PUTS_WIRE_VERSION: u16 = 6;
+/// The first version with `Tokens`.
+pub(crate) const TOKENS_WIRE_VERSION: u16 = 6;
 /// The first version in which the dialing end of a connection answers pings.
 pub(crate) const CHALLENGES_WIRE_VERSION: u16 = 6;
 

@@ -45,6 +45,7 @@ const MANY: u8 = 32;
 const CONFIRMED_CHANGES: u8 = 23;
 const OFFERED: u8 = 24;
 const NOTED: u8 = 25;
+const TOKENS: u8 = 27;
 const RELAY: u8 = 29;
 /// The tag of an omitted reply inside [`MANY`].
 const LEFT_OUT: u8 = 0;
@@ -107,6 +108,7 @@ pub(crate) fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), 
         PeerReply::GossipExchange(body) => put_opaque(out, GOSSIP_EXCHANGE, body),
         PeerReply::Report(body) => put_opaque(out, REPORT, body),
         PeerReply::Update(body) => put_opaque(out, UPDATE, body),
+        PeerReply::Tokens(body) => put_opaque(out, TOKENS, body),
         PeerReply::Relay(body) => put_opaque(out, RELAY, body),
         PeerReply::Epoch(body) => put_opaque(out, EPOCH, body),
         PeerReply::RingCommit(body) => put_opaque(out, RING_COMMIT, body),
@@ -135,6 +137,7 @@ pub(crate) fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         GOSSIP_EXCHANGE => Ok(PeerReply::GossipExchange(reader.rest())),
         REPORT => Ok(PeerReply::Report(reader.rest())),
         UPDATE => Ok(PeerReply::Update(reader.rest())),
+        TOKENS => Ok(PeerReply::Tokens(reader.rest())),
         RELAY => Ok(PeerReply::Relay(reader.rest())),
         EPOCH => Ok(PeerReply::Epoch(reader.rest())),
         RING_COMMIT => Ok(PeerReply::RingCommit(reader.rest())),

@@ -48,6 +48,7 @@ const CONFIRMED_CHANGES: u8 = 23;
 const PUT: u8 = 24;
 const OFFER: u8 = 25;
 const SETTLED_PUTS: u8 = 26;
+const TOKENS: u8 = 27;
 const RELAY: u8 = 29;
 const REPORT_CHANGED: u8 = 30;
 
@@ -92,8 +93,8 @@ pub(crate) fn encode_request(out: &mut BytesMut, request: &PeerRequest) -> Resul
             out.put_u8(if matches!(request, PeerRequest::Report) { REPORT } else { REPORT_CHANGED });
             Ok(())
         }
-        PeerRequest::Relay(body) => {
-            put_opaque(out, RELAY, body);
+        PeerRequest::Relay(body) | PeerRequest::Tokens(body) => {
+            put_opaque(out, if matches!(request, PeerRequest::Relay(_)) { RELAY } else { TOKENS }, body);
             Ok(())
         }
         PeerRequest::Update(body) => {
@@ -141,6 +142,7 @@ pub(crate) fn decode_request(body: Bytes) -> Result<PeerRequest, Malformed> {
         PACE => Ok(PeerRequest::Pace),
         REPORT => Ok(PeerRequest::Report),
         REPORT_CHANGED => Ok(PeerRequest::ReportChanged),
+        TOKENS => Ok(PeerRequest::Tokens(reader.rest())),
         RELAY => Ok(PeerRequest::Relay(reader.rest())),
         UPDATE => Ok(PeerRequest::Update(reader.rest())),
         GOSSIP_EXCHANGE => Ok(PeerRequest::GossipExchange(reader.rest())),

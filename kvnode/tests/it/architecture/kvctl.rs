@@ -68,6 +68,7 @@ const KVCTL: ImportRules = &[
         "data",
         &[
             "advice",
+            "cluster::credentials::token_copies",
             "cluster::dispatch",
             "cluster::health::check",
             "cluster::options",
@@ -142,6 +143,7 @@ const CLUSTER: ImportRules = &[
     // These work with any provider.
     ("contexts", &["dispatch", "lifecycle::save_context"]),
     ("credentials", &["dispatch", "options"]),
+    ("spec_file", &["declared_tokens"]),
     ("monitoring", &["dispatch"]),
     ("*", SHARED),
 ];

@@ -18,9 +18,13 @@ const NODE: ImportRules = &[
     ("repair", &["admin", "membership", "parts", "replica"]),
     ("ring", &["admin", "membership", "operation", "parts", "repair", "replica"]),
     ("gc", &["membership", "operation", "parts", "repair", "replica", "ring"]),
+    ("tokens", &["admin", "membership", "parts", "replica"]),
     // The two groups that look at the others.
     ("outcomes", &["coordinator", "membership", "operation", "parts", "replica"]),
-    ("status", &["admin", "membership", "operation", "outcomes", "parts", "repair", "replica", "ring", "watch"]),
+    (
+        "status",
+        &["admin", "membership", "operation", "outcomes", "parts", "repair", "replica", "ring", "tokens", "watch"],
+    ),
     ("service", &["admin", "operation", "watch"]),
     // The wiring, which sees every group.
     ("groups", &["*"]),

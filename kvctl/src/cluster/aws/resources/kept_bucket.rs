@@ -61,7 +61,7 @@ pub(super) fn render_report(bucket: &str, cli_options: &str) -> String {
     let versions = "'{Objects: [Versions, DeleteMarkers][][].{Key: Key, VersionId: VersionId} | [:1000]}'";
     let bucket_options = format!("{cli_options} --bucket {bucket}");
     format!(
-        "\n  kept      bucket {bucket}, which holds backups or other objects; to delete it, repeat until it is gone:\
+        "\n  kept      bucket {bucket}, for backups or other objects; to delete it, repeat until it is gone:\
          \n            aws s3api delete-objects {bucket_options} --delete \"$(aws s3api list-object-versions \
          {bucket_options} --output json --query {versions})\"; aws s3api delete-bucket {bucket_options}"
     )

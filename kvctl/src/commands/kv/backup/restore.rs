@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::advice::quote_path;
 use crate::data::backup::closed;
-use crate::data::backup::restore::{self, RestoreOptions, RestoreOutcome, VerifiedBackup};
+use crate::data::backup::restore::{self, RestoreOptions, RestoreOutcome, RestoredTokens, VerifiedBackup};
 use crate::data::bulk;
 use crate::data::bulk::preview::{self, LoadPreview};
 use crate::error::CommandError;
@@ -54,8 +54,11 @@ pub struct RestoreArgs {
     /// Load into a cluster that is closed for its restore, and then open it to clients
     #[arg(long)]
     pub finish: bool,
+    /// Also restore the tokens; needs the role admin
+    #[arg(long)]
+    pub with_tokens: bool,
     /// Open such a cluster with the keys that it has
-    #[arg(long, conflicts_with_all = ["from", "overwrite", "dry_run", "prefix", "cluster", "identity", "finish"])]
+    #[arg(long, conflicts_with_all = ["from", "overwrite", "dry_run", "prefix", "cluster", "identity", "finish", "with_tokens"])]
     pub abandon: bool,
 }
 
@@ -89,6 +92,11 @@ pub(crate) async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit
         prefix: restore.prefix.as_ref().map(|prefix| prefix.as_bytes().to_vec()),
         cluster: restore.cluster.clone(),
         identities: restore.identity.clone(),
+        tokens: match (restore.with_tokens, restore.finish) {
+            (true, _) => RestoredTokens::All,
+            (false, true) => RestoredTokens::Revocations,
+            (false, false) => RestoredTokens::OwnRevocations,
+        },
     };
     match restore::run(session, &options).await? {
         RestoreOutcome::Checked(verified, preview) => show(session, &verified, preview.as_ref()).map(|()| Exit::Ok),

@@ -33,6 +33,7 @@ fn specific_statuses(operation: &str) -> &'static [u16] {
         "batch" => &[415, 503],
         "bootstrap" | "changeRing" | "forceRecovery" => &[409, 415, 503, 504],
         "lease" | "recordBackup" => &[415, 503, 507],
+        "changeTokens" => &[409, 415, 503, 507],
         "drain" | "undrain" => &[415],
         "cluster" | "health" | "ring" | "ringHistory" | "nodes" | "partitions" => &[503],
         _ => &[],

@@ -204,7 +204,7 @@ async fn a_token_sees_the_history_of_exactly_its_states() {
     for (prefix, expected) in [("shop/", 200), ("shop/prod", 200), ("shop/prod/", 403), ("shop/prod-", 403), ("b", 403)]
     {
         let entry = Entry { role: Role::Read, name: format!("ci@terraform/{prefix}"), hash: limited_token().hash() };
-        let access = AccessPolicy::with_tokens(Tokens::parse(&format!("{entry}\n")).expect("valid tokens"), false);
+        let access = AccessPolicy::with_tokens(Tokens::parse(&entry.line()).expect("valid tokens"), false);
         let api = crate::api::tests::api_with_access(&node, access, Limits::default());
         for path in [STATE, KEY] {
             let line = format!("GET {path}%23version-0000000001");

@@ -127,7 +127,12 @@ fn render_short_changes(changes: &TerraformChanges) -> String {
     }
 
     let created = changes.changes.iter().filter(|change| change.deed == ChangeAction::Create);
-    let created_kinds: Vec<&str> = created.map(|change| change.kind.as_str()).collect();
+    // A bucket has several settings with long type names, which are counted together.
+    let created_kinds: Vec<&str> = created
+        .map(
+            |change| if change.kind.starts_with("aws_s3_bucket_") { "s3_bucket_setting" } else { change.kind.as_str() },
+        )
+        .collect();
     if created_kinds.len() <= MAX_LISTED_CREATIONS {
         return listed.listing();
     }

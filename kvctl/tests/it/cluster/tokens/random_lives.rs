@@ -1,0 +1,135 @@
+//! Two operators change tokens on real nodes, between crashes, pauses, old state directories and restores.
+//!
+//! After each step, every node that runs must accept exactly what the operators were told. `KVSTORE_SEED` repeats the
+//! steps.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use testkit::wait::eventually;
+
+use super::{LocalTestCluster, RemoteOperator, delete_stores, read_statuses};
+
+const NODES: [&str; 3] = ["a1", "b1", "c1"];
+
+struct Life {
+    local: LocalTestCluster,
+    alice: RemoteOperator,
+    random: StdRng,
+    /// The oracle: each valid token's secret and prefix, by name.
+    live: BTreeMap<String, (String, String)>,
+    dead: Vec<String>,
+    old_files: Vec<Vec<u8>>,
+    /// The node that is down, with its pid if it is only paused.
+    down: Option<(usize, Option<Pid>)>,
+}
+
+impl Life {
+    fn send(&mut self, line: &str) -> String {
+        if self.random.random_bool(0.6) { self.alice.exits(0, line).0 } else { self.local.succeeds(line) }
+    }
+
+    fn change_a_token(&mut self, step: usize) {
+        let prefix = format!("p{step}/");
+        let name = self.live.keys().nth(self.random.random_range(0..self.live.len() + 2)).cloned();
+        let Some((name, (secret, old_prefix))) = name.and_then(|name| self.live.remove_entry(&name)) else {
+            let secret = self.send(&format!("token create t{step} --prefix {prefix}"));
+            return drop(self.live.insert(format!("t{step}"), (secret, prefix)));
+        };
+        match self.random.random_range(0..3) {
+            0 => {
+                self.send(&format!("token update {name} --allow read:{prefix}"));
+                return drop(self.live.insert(name, (secret, prefix)));
+            }
+            1 => {
+                let new = self.send(&format!("token rotate {name} --end-old"));
+                self.live.insert(name, (new, old_prefix));
+            }
+            _ => drop(self.send(&format!("token revoke {name}"))),
+        }
+        self.dead.push(secret);
+    }
+
+    fn take_a_node_down(&mut self) {
+        let node = self.random.random_range(0..3);
+        let pid = self.local.pids()[NODES[node]];
+        let paused = self.random.random_bool(0.3).then(|| Pid::from_raw(pid.cast_signed()));
+        match paused {
+            Some(pid) => kill(pid, Signal::SIGSTOP).expect("it runs"),
+            None => self.local.kill([&pid]),
+        }
+        self.down = Some((node, paused));
+    }
+
+    /// Brings the node back, from a state directory of any age.
+    fn recover(&mut self, restores: bool) {
+        if let Some((_, Some(pid))) = self.down.take() {
+            kill(pid, Signal::SIGCONT).expect("it runs");
+            eventually("the node catches up", || self.wrong_reads().is_empty());
+            eventually("the cluster is healthy", || self.local.run("cluster status").exit == 0);
+        }
+        let file = self.local.dir().join("tokens");
+        self.old_files.push(fs::read(&file).expect("readable"));
+        if restores {
+            self.local.succeeds("backup saved/");
+            delete_stores(&self.local);
+        }
+        let old = &self.old_files[self.random.random_range(0..self.old_files.len())];
+        certificates::write_private(&file, old).expect("written");
+        self.local.succeeds(if restores { "cluster up --restore-from saved/" } else { "cluster up" });
+    }
+
+    fn wrong_reads(&self) -> Vec<String> {
+        let mut expected: Vec<(&str, String, u16)> =
+            self.dead.iter().map(|secret| (&**secret, "k".into(), 401)).collect();
+        for (secret, prefix) in self.live.values() {
+            expected.extend([(&**secret, format!("{prefix}k"), 200), (&**secret, "k".into(), 403)]);
+        }
+        let nodes: Vec<usize> = (0..3).filter(|node| self.down.is_none_or(|(down, _)| down != *node)).collect();
+        let reads: Vec<(&str, &str)> = expected.iter().map(|(secret, key, _)| (*secret, key.as_str())).collect();
+        let statuses = read_statuses(&self.local, &nodes, &reads);
+        let wrong = expected.iter().zip(statuses).filter(|(read, got)| got.iter().any(|status| *status != read.2));
+        wrong.map(|(read, got)| format!("{read:?}: {got:?}")).collect()
+    }
+}
+
+fn run_life(seed: u64, steps: usize) {
+    let local = LocalTestCluster::started();
+    let alice = RemoteOperator::new(&local, "alice");
+    // Tokens of the file, which a stopped cluster gets.
+    local.succeeds("cluster down");
+    let in_file =
+        |name: &str| (name.to_owned(), (local.succeeds(&format!("token create {name} --prefix f/")), "f/".into()));
+    let live = ["f1", "f2", "f3"].map(in_file).into();
+    local.succeeds("cluster up");
+
+    let (random, old_files) =
+        (StdRng::seed_from_u64(seed), vec![fs::read(local.dir().join("tokens")).expect("readable")]);
+    let mut life = Life { local, alice, random, live, dead: Vec::new(), old_files, down: None };
+    for step in 0..steps {
+        match life.random.random_range(0..10) {
+            _ if step % 15 == 14 => life.recover(true),
+            0..=2 if life.down.is_none() => life.take_a_node_down(),
+            0..=2 => life.recover(false),
+            _ => life.change_a_token(step),
+        }
+        assert_eq!(life.wrong_reads(), [""; 0], "seed {seed}, step {step}");
+    }
+    life.recover(false);
+    assert!(!life.dead.is_empty() && life.wrong_reads().is_empty(), "seed {seed}");
+}
+
+#[test]
+fn nodes_accept_exactly_the_live_tokens() {
+    run_life(testkit::search::first_seed(), 18);
+}
+
+#[test]
+#[ignore = "deep: resume"]
+fn nodes_accept_exactly_the_live_tokens_in_longer_lives() {
+    (1..=3).for_each(|offset| run_life(testkit::search::first_seed() + offset, 45));
+}

@@ -1,0 +1,54 @@
+//! Tokens of every kind through an upgrade from release 0.8.0, a rollback and a second upgrade.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::super::rolling::run_released;
+use super::{LocalTestCluster, status};
+
+#[test]
+#[ignore = "deep: upgrade"]
+fn tokens_survive_an_upgrade_and_a_rollback() {
+    let Some(previous) = std::env::var_os("KVSTORE_PREVIOUS_KVNODE").map(PathBuf::from) else {
+        return testkit::skip("the upgrade test needs KVSTORE_PREVIOUS_KVNODE");
+    };
+    let local = LocalTestCluster::new();
+    let old_kvctl = |line: &str| run_released(&local, &previous.with_file_name("kvctl"), line);
+    let current = Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode");
+    let roll = |binary: &Path| format!("rolling-restart --upgrade {} --dwell 0s", binary.display());
+    old_kvctl(&local.first_up());
+    let kinds = ["--role admin", "--prefix a/", "--expires 90d --rate 900 --pacing off", "--prefix a/ --rate 900"];
+    let mut valid: Vec<String> = (0..4).map(|at| old_kvctl(&format!("token create old{at} {}", kinds[at]))).collect();
+    let metrics = old_kvctl("token create scraper --role metrics");
+    valid.push(old_kvctl("token rotate old1"));
+    let check = |valid: &[String], revoked: &[&String]| {
+        assert!(
+            valid.iter().all(|token| status(&local, token, "a/k") == 200) && status(&local, &metrics, "a/k") == 403
+        );
+        assert!(revoked.iter().all(|token| status(&local, token, "a/k") == 401));
+    };
+
+    local.succeeds(&format!("{} --node a1", roll(&current)));
+    check(&valid, &[]);
+    let early = local.succeeds("token create early");
+    valid.push(local.succeeds("token create mixed --prefix a/"));
+    local.succeeds("token revoke early");
+    for line in ["token create two --allow read:a/ --allow read:b/", "token update old1 --rate 5"] {
+        assert!(local.exits(13, line).contains("finish the upgrade"), "{line}");
+    }
+    check(&valid, &[&early]);
+
+    local.succeeds(&roll(&current));
+    let file = fs::read_to_string(local.dir().join("tokens")).unwrap();
+    assert!(file.contains("\nread old1@a/ ") && file.contains("\nmetrics scraper "), "{file}");
+    let two = local.succeeds("token create two --allow read:a/ --allow read:b/");
+    valid.push(local.succeeds("token rotate old3"));
+    assert!(local.exits(13, &roll(&previous)).contains("would lose the tokens two"));
+    local.succeeds("token update two --allow read:a/");
+    local.succeeds(&roll(&previous));
+    check(&[&valid[..], std::slice::from_ref(&two)].concat(), &[&early]);
+
+    old_kvctl("token revoke two");
+    local.succeeds(&roll(&current));
+    check(&valid, &[&early, &two]);
+}

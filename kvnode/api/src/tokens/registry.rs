@@ -1,0 +1,234 @@
+//! The tokens that the cluster itself keeps, and the hashes of all revoked tokens.
+//!
+//! Every node has a copy, and so do kvctl's state and backups. Any two copies can be merged, in any order: revocations
+//! add up, and the newest version of each token wins. So an old copy revives nothing. Tokens are identified by hash,
+//! and a name never decides whether one is accepted. Expired tokens stay, or a copy from before their expiry was set
+//! would bring them back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
+
+use serde::{Deserialize, Serialize};
+
+use super::grants::check_grants;
+use super::{Entry, Grant, LineError, MAX_RATE, Role, Terms, TokenHash, is_name};
+use crate::credentials::fingerprint;
+
+/// The size as JSON beyond which only revocations are added. kvctl reads 512 KiB of a backup to find its header.
+pub const MAX_REGISTRY_BYTES: usize = 384 * 1024;
+/// A revocation is kept for ever, so only the start of the hash is stored. No other token's hash begins with it.
+const REVOKED_HASH_BYTES: usize = 8;
+const REVOKED_PER_LINE: usize = 200;
+
+/// The lines of a token file that carry a copy. Release 0.8.0 reads them as comments.
+const TOKEN_LINE_START: &str = "#cluster-token ";
+const REVOKED_LINE_START: &str = "#cluster-revoked ";
+const LINES_COMMENT: &str = "# A copy of what the cluster keeps. Deleting one of these lines revokes nothing.\n";
+
+/// A token's name, hash, grants and limits.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct TokenDefinition {
+    /// 1 to 63 of a-z, A-Z, 0-9, `.`, `_` and `-`.
+    pub name: String,
+    /// The SHA-256 of the secret, in hexadecimal. The secret must have at least 128 random bits.
+    #[cfg_attr(feature = "openapi", schema(value_type = String, pattern = "^[0-9a-fA-F]{64}$"))]
+    pub hash: TokenHash,
+    /// 1 to 16 grants. A request needs one that covers it.
+    pub grants: Vec<Grant>,
+    /// The time from which the token is refused, in seconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<u64>,
+    /// Requests per second on each node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>, minimum = 1))]
+    pub rate: Option<NonZeroU32>,
+    /// Whether the token is never slowed for other tokens, nor they for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unpaced: bool,
+}
+
+impl TokenDefinition {
+    /// Defines a token, without checking it.
+    #[must_use]
+    pub fn new(name: &str, hash: TokenHash, grants: Vec<Grant>, terms: Terms) -> Self {
+        let Terms { expires_at, rate, is_unpaced } = terms;
+        Self { name: name.to_owned(), hash, grants, expires_at, rate, unpaced: is_unpaced }
+    }
+
+    /// Returns its expiry, rate and pacing.
+    #[must_use]
+    pub fn terms(&self) -> Terms {
+        Terms::new(self.expires_at, self.rate).with_pacing(!self.unpaced)
+    }
+
+    /// Returns the highest role of its grants.
+    #[must_use]
+    pub fn role(&self) -> Role {
+        self.grants.iter().map(|grant| grant.role).max().unwrap_or(Role::Metrics)
+    }
+
+    /// Returns its line for a token file, which has room for only one grant.
+    #[must_use]
+    pub fn to_entry(&self) -> Option<Entry> {
+        let [grant] = self.grants.as_slice() else { return None };
+        Some(Entry::limited(grant.role, &self.name, &grant.prefix, self.hash).with_terms(self.terms()))
+    }
+
+    /// Checks the name, the grants and the rate.
+    pub fn check(&self) -> Result<(), String> {
+        if !is_name(&self.name) {
+            return Err(LineError::Name.to_string());
+        }
+        if self.rate.is_some_and(|rate| rate.get() > MAX_RATE) {
+            return Err(format!("the rate is at most {MAX_RATE} requests per second"));
+        }
+        check_grants(&self.grants)
+    }
+}
+
+/// One version of a token. Of two versions, the greater is the newer.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct StoredToken {
+    /// When it was changed, in microseconds since 1970, and above the version that it replaced. 0 for a line of the
+    /// token file.
+    pub version: u64,
+    /// The token as of this version.
+    pub token: TokenDefinition,
+    /// The name of the token that created it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_by: Option<String>,
+    /// Set for a token of the token file, to the fingerprint of its line. An update holds only while the file has that
+    /// line, so that the file's owner can still narrow or remove the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<String>,
+}
+
+impl From<&Entry> for StoredToken {
+    fn from(entry: &Entry) -> Self {
+        let grant = Grant { role: entry.role, prefix: entry.prefix().unwrap_or_default().into_owned() };
+        let token = TokenDefinition::new(entry.owner(), entry.hash, vec![grant], entry.terms());
+        Self { version: 0, token, created_by: None, line: Some(fingerprint(&entry.line())) }
+    }
+}
+
+/// One copy of the cluster's tokens and revocations, or a change to merge into one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct TokenRegistry {
+    /// The newest version of each token that is not revoked.
+    pub tokens: Vec<StoredToken>,
+    /// The first 16 hexadecimal digits of the hash of each revoked token.
+    pub revoked: BTreeSet<String>,
+}
+
+impl TokenRegistry {
+    /// Whether it has neither tokens nor revocations.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.tokens.is_empty() && self.revoked.is_empty()
+    }
+
+    /// Whether the token with this hash is revoked.
+    #[must_use]
+    pub fn is_revoked(&self, hash: TokenHash) -> bool {
+        self.revoked.contains(&short_hash(hash))
+    }
+
+    /// Revokes the token with this hash.
+    pub fn revoke(&mut self, hash: TokenHash) {
+        self.revoked.insert(short_hash(hash));
+        self.tokens.retain(|stored| stored.token.hash != hash);
+    }
+
+    /// Returns the token with this hash.
+    #[must_use]
+    pub fn find(&self, hash: TokenHash) -> Option<&StoredToken> {
+        self.tokens.iter().find(|stored| stored.token.hash == hash)
+    }
+
+    /// Returns the copy that knows all that either of the two does. Its tokens are sorted by hash.
+    #[must_use]
+    pub fn merged(&self, other: &Self) -> Self {
+        let mut merged = Self { tokens: Vec::new(), revoked: &self.revoked | &other.revoked };
+        let mut newest: BTreeMap<TokenHash, &StoredToken> = BTreeMap::new();
+        for stored in self.tokens.iter().chain(&other.tokens).filter(|stored| !merged.is_revoked(stored.token.hash)) {
+            newest.entry(stored.token.hash).and_modify(|known| *known = stored.max(known)).or_insert(stored);
+        }
+        merged.tokens = newest.into_values().cloned().collect();
+        merged
+    }
+
+    /// Returns the tokens that a node with this copy and these lines in its file accepts: the file's in their order,
+    /// and then the others, oldest first.
+    #[must_use]
+    pub fn with_file(&self, entries: &[Entry]) -> Vec<StoredToken> {
+        let lines = entries.iter().filter(|entry| !self.is_revoked(entry.hash)).map(StoredToken::from);
+        let mut accepted: Vec<StoredToken> = lines.collect();
+        let fingerprints: BTreeSet<&String> = accepted.iter().filter_map(|line| line.line.as_ref()).collect();
+
+        let holds = |stored: &&StoredToken| stored.line.as_ref().is_none_or(|line| fingerprints.contains(line));
+        let mut kept: Vec<StoredToken> = self.tokens.iter().filter(holds).cloned().collect();
+        kept.sort_unstable();
+
+        let replaced: BTreeSet<TokenHash> = kept.iter().map(|stored| stored.token.hash).collect();
+        accepted.retain(|line| !replaced.contains(&line.token.hash));
+        accepted.extend(kept);
+        accepted
+    }
+
+    /// Returns the form in which a node stores it.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("invariant: strings and numbers serialize")
+    }
+
+    /// Checks a copy that does not come from a node.
+    pub fn check(&self) -> Result<(), String> {
+        let is_short_hash = |text: &String| hex::decode_to_slice(text, &mut [0; REVOKED_HASH_BYTES]).is_ok();
+        if !self.revoked.iter().all(is_short_hash) {
+            return Err(format!("a revoked hash has {} hexadecimal digits", 2 * REVOKED_HASH_BYTES));
+        }
+        for stored in &self.tokens {
+            stored.token.check()?;
+            if !stored.created_by.iter().chain(&stored.line).all(|text| is_name(text)) {
+                return Err(format!("the creator or the line of {} is malformed", stored.token.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Formats the copy for a token file, through which kvctl gives it to new and stopped nodes.
+    pub(super) fn to_lines(&self) -> String {
+        let mut text = if self.is_empty() { String::new() } else { LINES_COMMENT.to_owned() };
+        for stored in &self.tokens {
+            let json = serde_json::to_string(stored).expect("invariant: strings and numbers serialize");
+            text.push_str(&format!("{TOKEN_LINE_START}{json}\n"));
+        }
+        let revoked: Vec<&str> = self.revoked.iter().map(String::as_str).collect();
+        for hashes in revoked.chunks(REVOKED_PER_LINE) {
+            text.push_str(&format!("{REVOKED_LINE_START}{}\n", hashes.join(",")));
+        }
+        text
+    }
+
+    /// Adds what a comment of a token file carries, if [`Self::to_lines`] wrote it.
+    pub(super) fn read_comment(&mut self, comment: &str) -> Result<(), LineError> {
+        let mut read = Self::default();
+        if let Some(json) = comment.strip_prefix(TOKEN_LINE_START) {
+            read.tokens.push(serde_json::from_str(json).map_err(|_| LineError::Copy)?);
+        } else if let Some(hashes) = comment.strip_prefix(REVOKED_LINE_START) {
+            read.revoked.extend(hashes.split(',').map(str::to_owned));
+        }
+        read.check().map_err(|_| LineError::Copy)?;
+        self.tokens.extend(read.tokens);
+        self.revoked.extend(read.revoked);
+        Ok(())
+    }
+}
+
+fn short_hash(hash: TokenHash) -> String {
+    hex::encode(&hash.0[..REVOKED_HASH_BYTES])
+}

@@ -1,0 +1,127 @@
+//! Lists and changes the tokens for an operator: merges the peers' copies, decides, and gives every peer the result.
+//!
+//! Changes take turns, which the reachable node with the lowest id hands out, so each decision sees those before it.
+//! Safety does not depend on that. If a partition lets two changes run at once, their results are merged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kvnode_api::tokens::{TokenChange, TokenFacts, TokenHash};
+use kvnode_api::types::{TokenChangeDocument, TokenListDocument, TokenNodes, TokenUse};
+use protocol::id::NodeId;
+
+use super::exchange::{self, Comparison, EXCHANGE_TIMEOUT, TokenRequest, compare_and_persist, connected_peers};
+use super::state::TokenState;
+use crate::node::admin::TokenChangeError;
+use crate::runtime::clock;
+
+/// Longer than the turn of a change whose node has crashed.
+const TURN_TIMEOUT: Duration = Duration::from_secs(10);
+const TURN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(in crate::node) async fn list(state: &TokenState, caller: Option<TokenHash>) -> TokenListDocument {
+    let (replies, is_stored) = compare_and_persist(state, &connected_peers(state), Comparison::WithUses).await;
+    let nodes = describe_nodes(state, replies.keys(), is_stored);
+
+    let mut ages: BTreeMap<TokenHash, u64> = BTreeMap::new();
+    for TokenUse { hash, seconds_ago } in replies.into_values().flatten().chain(state.uses()) {
+        ages.entry(hash).and_modify(|age| *age = seconds_ago.min(*age)).or_insert(seconds_ago);
+    }
+    let uses = ages.into_iter().map(|(hash, seconds_ago)| TokenUse { hash, seconds_ago }).collect();
+
+    let (tokens, copy) = state.list();
+    TokenListDocument { tokens, uses, caller, registry: copy.registry.clone(), nodes }
+}
+
+pub(in crate::node) async fn execute(
+    state: &TokenState,
+    change: &TokenChange,
+    caller: Option<TokenHash>,
+) -> Result<TokenChangeDocument, TokenChangeError> {
+    let id = rand::random();
+    let mut peers = connected_peers(state);
+    let arbiter = await_turn(state, &mut peers, id).await?;
+    let result = execute_in_turn(state, &peers, change, caller).await;
+
+    if arbiter == state.members.id {
+        exchange::end_turn(state, id);
+    } else {
+        let deadline = clock::monotonic_now() + EXCHANGE_TIMEOUT;
+        let _expires_otherwise: Option<()> = exchange::call(state, arbiter, &TokenRequest::EndTurn(id), deadline).await;
+    }
+    result
+}
+
+/// Waits for the turn, and returns the node that has given it. Removes the silent nodes that it tries from `peers`.
+async fn await_turn(state: &TokenState, peers: &mut Vec<NodeId>, id: u64) -> Result<NodeId, TokenChangeError> {
+    let deadline = clock::monotonic_now() + TURN_TIMEOUT;
+    loop {
+        let own_id = state.members.id;
+        let arbiter = peers.first().map_or(own_id, |lowest| own_id.min(*lowest));
+        let has_turn = if arbiter == own_id {
+            Some(exchange::take_turn(state, id))
+        } else {
+            exchange::call(state, arbiter, &TokenRequest::TakeTurn(id), clock::monotonic_now() + EXCHANGE_TIMEOUT).await
+        };
+
+        match has_turn {
+            Some(true) => return Ok(arbiter),
+            None => peers.retain(|peer| *peer != arbiter),
+            Some(false) if clock::monotonic_now() >= deadline => return Err(TokenChangeError::Busy),
+            Some(false) => clock::sleep(TURN_POLL_INTERVAL).await,
+        }
+    }
+}
+
+async fn execute_in_turn(
+    state: &TokenState,
+    peers: &[NodeId],
+    change: &TokenChange,
+    caller: Option<TokenHash>,
+) -> Result<TokenChangeDocument, TokenChangeError> {
+    let (replies, is_stored) = compare_and_persist(state, peers, Comparison::Fingerprint).await;
+    let before = describe_nodes(state, replies.keys(), is_stored);
+    if !before.too_old.is_empty() {
+        return Err(TokenChangeError::OldNodes(before.too_old));
+    }
+    if change.needs_quorum() && !before.has_quorum {
+        return Err(TokenChangeError::NoQuorum(before.missing));
+    }
+
+    let (accepted, copy) = state.list();
+    let facts = TokenFacts { accepted: &accepted, registry: &copy.registry, caller, now_micros: clock::wall_micros() };
+    let decision = change.decide(facts).map_err(TokenChangeError::Refused)?;
+    state.merge(&decision.delta);
+
+    // A peer that could not store its copy is sent the change too, because it still applies it.
+    let (replies, is_stored) = compare_and_persist(state, peers, Comparison::Push).await;
+    let nodes = describe_nodes(state, replies.keys(), is_stored);
+    if nodes.current.is_empty() {
+        return Err(TokenChangeError::NotStored);
+    }
+    Ok(TokenChangeDocument { effects: decision.effects, registry: state.registry(), nodes })
+}
+
+/// Sorts the nodes of the ring, and those that wait to join it, by whether they have stored the current tokens.
+fn describe_nodes<'a>(state: &TokenState, peers: impl Iterator<Item = &'a NodeId>, is_stored: bool) -> TokenNodes {
+    let current: BTreeSet<NodeId> = peers.copied().chain(is_stored.then_some(state.members.id)).collect();
+    let members = state.members.gossip.members();
+    let present = members.iter().filter(|record| record.state.is_present() || record.member.id == state.members.id);
+    let mut all: BTreeSet<_> = present.map(|record| (record.member.name.to_string(), record.member.id)).collect();
+    if let Some(ring) = state.replica.ring() {
+        all.extend(ring.nodes().iter().map(|node| (node.name.to_string(), node.id)));
+    }
+
+    let has_quorum = !current.is_empty() && state.replica.has_quorums_among(|node| current.contains(&node));
+    let mut nodes = TokenNodes { has_quorum, ..TokenNodes::default() };
+    for (name, id) in all {
+        if current.contains(&id) {
+            nodes.current.push(name);
+        } else if state.peers.lacks_tokens(id) {
+            nodes.too_old.push(name);
+        } else {
+            nodes.missing.push(name);
+        }
+    }
+    nodes
+}

@@ -1,0 +1,198 @@
+//! Keeps the nodes' copies of the registry equal: two nodes compare fingerprints, and merge if they differ.
+//!
+//! A node compares with every peer after its start and after each change of its copy, and retries those that it
+//! missed. It also asks one peer in each round, which covers a peer that cannot connect to it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use kvnode_api::tokens::TokenRegistry;
+use kvnode_api::types::TokenUse;
+use protocol::id::NodeId;
+use protocol::register::ReplicaRefusal;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::state::TokenState;
+use crate::peer::{PeerReply, PeerRequest, Responder, TrafficClass};
+use crate::runtime::clock;
+
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// The time in which a peer must answer and store a copy.
+pub(super) const EXCHANGE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a turn lasts if its change does not end it: longer than the exchanges of one change.
+const TURN_LENGTH: Duration = Duration::from_secs(6);
+
+/// A request to a peer, as JSON.
+#[derive(Serialize, Deserialize)]
+pub(super) enum TokenRequest {
+    /// The peer merges `registry`, and replies with a [`CompareReply`] once its copy is durable.
+    Compare {
+        fingerprint: String,
+        registry: Option<TokenRegistry>,
+        wants_uses: bool,
+    },
+    /// The reply says whether the change with this id has the turn.
+    TakeTurn(u64),
+    EndTurn(u64),
+}
+
+#[derive(Serialize, Deserialize)]
+struct CompareReply {
+    fingerprint: String,
+    /// The peer's copy, unless it has the caller's fingerprint.
+    registry: Option<TokenRegistry>,
+    uses: Vec<TokenUse>,
+}
+
+/// What a comparison sends and asks for at first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Comparison {
+    Fingerprint,
+    WithUses,
+    /// Sends the copy at once, because it has just changed.
+    Push,
+}
+
+/// Compares copies and dates the uses of tokens, until shutdown.
+pub(in crate::node) async fn run(state: Arc<TokenState>) {
+    // The fingerprint that this node's copy had when it last compared with each peer.
+    let mut compared: BTreeMap<NodeId, String> = BTreeMap::new();
+    for round in 0_usize.. {
+        clock::sleep(ROUND_INTERVAL).await;
+        state.record_uses();
+
+        let fingerprint = state.copy().fingerprint.clone();
+        let mut peers = connected_peers(&state);
+        compared.retain(|peer, known| *known == fingerprint && peers.contains(peer));
+        let regular = round.checked_rem(peers.len()).map(|position| peers[position]);
+        peers.retain(|peer| !compared.contains_key(peer) || Some(*peer) == regular);
+
+        let (replies, _is_stored) = compare_and_persist(&state, &peers, Comparison::Fingerprint).await;
+        compared.extend(replies.into_keys().map(|peer| (peer, fingerprint.clone())));
+    }
+}
+
+/// Merges the copies of all peers that respond in time.
+pub(in crate::node) async fn catch_up(state: &TokenState) {
+    compare_and_persist(state, &connected_peers(state), Comparison::Fingerprint).await;
+}
+
+/// Returns the peers that are connected and keep a registry, sorted by id.
+pub(super) fn connected_peers(state: &TokenState) -> Vec<NodeId> {
+    let members = state.members.gossip.members();
+    let peers = members.iter().filter(|record| record.state.is_present()).map(|record| record.member.id);
+    let ring = state.replica.ring();
+    let mut peers: Vec<NodeId> = peers.chain(ring.iter().flat_map(|ring| ring.nodes()).map(|node| node.id)).collect();
+    peers.retain(|peer| {
+        *peer != state.members.id && state.peers.is_connected(*peer) && !state.peers.lacks_tokens(*peer)
+    });
+    peers.sort_unstable();
+    peers.dedup();
+    peers
+}
+
+/// Returns the peers that have stored all that this node knew, each with its uses, and whether this node has stored
+/// what it knows now.
+pub(super) async fn compare_and_persist(
+    state: &TokenState,
+    peers: &[NodeId],
+    comparison: Comparison,
+) -> (BTreeMap<NodeId, Vec<TokenUse>>, bool) {
+    let deadline = clock::monotonic_now() + EXCHANGE_TIMEOUT;
+    let comparisons = peers.iter().map(async |peer| Some((*peer, compare(state, *peer, comparison, deadline).await?)));
+    let replies = join_all(comparisons).await.into_iter().flatten().collect();
+    let stored = clock::until(clock::monotonic_now() + EXCHANGE_TIMEOUT, state.persist()).await;
+    (replies, stored == Some(Ok(())))
+}
+
+async fn compare(state: &TokenState, peer: NodeId, comparison: Comparison, deadline: Instant) -> Option<Vec<TokenUse>> {
+    let mut sends_copy = comparison == Comparison::Push;
+    loop {
+        let copy = state.copy();
+        let request = TokenRequest::Compare {
+            fingerprint: copy.fingerprint.clone(),
+            registry: sends_copy.then(|| copy.registry.clone()),
+            wants_uses: comparison == Comparison::WithUses,
+        };
+        let reply: CompareReply = call(state, peer, &request, deadline).await?;
+        if let Some(registry) = &reply.registry {
+            state.merge(registry);
+        }
+        if sends_copy || reply.fingerprint == state.copy().fingerprint {
+            return Some(reply.uses);
+        }
+        sends_copy = true;
+    }
+}
+
+/// Sends a request. Returns `None` if the peer does not reply to it in time.
+pub(super) async fn call<T: DeserializeOwned>(
+    state: &TokenState,
+    peer: NodeId,
+    request: &TokenRequest,
+    deadline: Instant,
+) -> Option<T> {
+    // Not `TrafficClass::Sync`: on that connection it would wait behind the pages of a transfer.
+    match state.peers.request(peer, &PeerRequest::Tokens(encode(request)), TrafficClass::Repair, deadline).await {
+        Ok(PeerReply::Tokens(reply)) => serde_json::from_slice(&reply).ok(),
+        _ => None,
+    }
+}
+
+/// Answers a peer's [`TokenRequest`], in a task of its own.
+pub(in crate::node) fn handle_peer_message(
+    state: &Arc<TokenState>,
+    message: bytes::Bytes,
+    deadline: Instant,
+    respond: Responder,
+) {
+    let task_state = Arc::clone(state);
+    state.tasks.spawn("token request", async move {
+        let reply = clock::until(deadline, answer(&task_state, &message)).await.flatten();
+        respond(reply.map_or(PeerReply::Refused(ReplicaRefusal::StoreFailed), PeerReply::Tokens));
+    });
+}
+
+async fn answer(state: &TokenState, message: &[u8]) -> Option<bytes::Bytes> {
+    match serde_json::from_slice(message).ok()? {
+        TokenRequest::TakeTurn(change) => Some(encode(&take_turn(state, change))),
+        TokenRequest::EndTurn(change) => {
+            end_turn(state, change);
+            Some(encode(&()))
+        }
+        TokenRequest::Compare { fingerprint, registry, wants_uses } => {
+            if let Some(registry) = &registry {
+                state.merge(registry);
+            }
+            let copy = state.copy();
+            state.persist().await.ok()?;
+            Some(encode(&CompareReply {
+                registry: (copy.fingerprint != fingerprint).then(|| copy.registry.clone()),
+                fingerprint: copy.fingerprint.clone(),
+                uses: if wants_uses { state.uses() } else { Vec::new() },
+            }))
+        }
+    }
+}
+
+/// Gives a change the turn, unless another one has it.
+pub(super) fn take_turn(state: &TokenState, change: u64) -> bool {
+    let now = clock::monotonic_now();
+    let mut turn = state.turn.lock();
+    let is_free = turn.is_none_or(|(holder, until)| holder == change || until <= now);
+    if is_free {
+        *turn = Some((change, now + TURN_LENGTH));
+    }
+    is_free
+}
+
+pub(super) fn end_turn(state: &TokenState, change: u64) {
+    state.turn.lock().take_if(|(holder, _)| *holder == change);
+}
+
+fn encode(message: &impl Serialize) -> bytes::Bytes {
+    serde_json::to_vec(message).expect("invariant: strings and numbers serialize").into()
+}
