@@ -370,6 +370,7 @@ mod tests {
               --restore-from <SRC>  Rebuild a lost cluster from a backup file, directory or S3 URL
               --identity <FILE>     File with the age private key of that backup; may be repeated
               --start-empty         If the cluster has lost all its data, start it without any
+              --prune-tokens        Revoke the tokens that `tokens:` in the file lacks, for good
               --accept-outage       Roll out node_settings with one or two replicas; in aws, also replace
                                     instances all at once
               --skip-preflight      Do not check permissions, quotas, zones and images first (aws)

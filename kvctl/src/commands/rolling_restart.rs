@@ -165,5 +165,9 @@ pub(crate) async fn run(session: &Session, target: &Target, args: &RollingRestar
     if let Some(binary) = &options.change.program {
         token_copies::prepare_rollback(session, target, binary, args.dry_run).await?;
     }
-    dispatch::rolling_restart(session, target, &options).await
+    let exit = dispatch::rolling_restart(session, target, &options).await?;
+    if options.change.program.is_some() && exit == Exit::Ok && !args.dry_run {
+        Box::pin(token_copies::refresh_state_without_tunnel(session, target)).await;
+    }
+    Ok(exit)
 }

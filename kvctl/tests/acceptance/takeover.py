@@ -60,7 +60,8 @@ def create(old: Cluster) -> None:
 def state_has_private_key(cluster: Cluster) -> bool:
     if cluster.engine != "terraform":
         return False
-    bucket = f"kvstore-terraform-state-{cluster.aws('sts').get_caller_identity()['Account']}-{cluster.region}"
+    account = cluster.aws("sts").get_caller_identity()["Account"]
+    bucket = f"{cluster.project}-terraform-state-{account}-{cluster.region}"
     state = cluster.aws("s3").get_object(Bucket=bucket, Key=f"{cluster.name}/terraform.tfstate")
     return b"PRIVATE KEY" in state["Body"].read()
 

@@ -227,7 +227,7 @@ fn token_cert_and_log_commands_work_without_restart() {
     let scraped = std::fs::read_to_string(bed.file("watch/kvstore.yml")).expect("it was written");
     assert!(scraped.contains("\"10.0.32.11:8080\"") && scraped.contains("\"10.0.32.11:9100\""), "{scraped}");
 
-    // More tokens than fit in one parameter, and more than release 0.1.0 reads.
+    // More tokens than fit in one parameter.
     let mut list = std::fs::read_to_string(cluster_dir(&bed).join("tokens")).expect("a list");
     let token = |at: u16| {
         let mut random = [7; 32];
@@ -235,8 +235,7 @@ fn token_cert_and_log_commands_work_without_restart() {
         Token::from_random(Role::Read, random)
     };
     for at in 0..1000 {
-        let begin = if at < 200 { "" } else { "#+ " };
-        writeln!(list, "{begin}read app{at} {}", token(at).hash()).expect("written");
+        writeln!(list, "read app{at} {}", token(at).hash()).expect("written");
     }
     std::fs::write(cluster_dir(&bed).join("tokens"), &list).expect("written");
     bed.kvctl("token revoke app").exits(0);
@@ -249,15 +248,14 @@ fn token_cert_and_log_commands_work_without_restart() {
     // The extra parameters of a split token list do not count as drift.
     bed.kvctl("cluster plan").exits(0);
 
-    // A failed delivery is reported, and the next `up` completes it.
+    // A revocation needs only the tunnel. The failed delivery of the file is reported, and the next `up` completes it.
     bed.client().configure(&json!({ "denied": ["ssm:SendCommand"] }));
     let run = bed.kvctl("token revoke app999");
-    run.exits(14);
-    assert!(run.stderr.contains("kvctl cluster up"), "{run}");
-    assert_eq!(list_with_token(&bed, "last"), [0].into(), "nodes go on with what they had");
+    assert!(run.exits(0).stderr.contains("the token files may lack"), "{run}");
+    assert_eq!(list_with_token(&bed, "last"), [15].into());
     bed.client().configure(&json!({ "denied": [] }));
     bed.kvctl(UP).exits(0);
-    assert_eq!(list_with_token(&bed, "last"), [15].into());
+    assert!(read_from_all(&instances, "etc/kvstore/credentials/tokens").iter().all(|list| !list.contains("app999")));
 
     let certificates = read_from_all(&instances, "etc/kvstore/credentials/certificate.pem");
     bed.kvctl("certs renew --node b1").exits(0);

@@ -8,16 +8,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::tokens::Entry;
+use crate::tokens::{Entry, MACHINE_TOKENS};
 
-/// The tokens that scripts on an AWS instance add to its own file: for kvctl's commands, and for scheduled jobs.
-pub const MACHINE_TOKENS: [&str; 2] = ["root-of-this-machine", "jobs-of-this-machine"];
-/// The admin token that `cluster up` makes for its context.
-pub const KVCTL_TOKEN: &str = "kvctl";
-/// The read token of the playbooks.
-pub const PLAYBOOKS_TOKEN: &str = "playbooks";
-/// The token with which Prometheus on the instances in AWS scrapes the nodes.
-pub const PROMETHEUS_TOKEN: &str = "prometheus-on-nodes";
 const FINGERPRINT_BYTES: usize = 8;
 
 /// The names of the credentials, in reports and as the metric label `file`.

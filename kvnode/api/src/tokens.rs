@@ -29,7 +29,7 @@ pub use self::accepted::{AcceptedToken, AcceptedTokens};
 pub use self::change::{
     EffectKind, TokenChange, TokenDecision, TokenEdit, TokenEffect, TokenFacts, TokenRefusal, find_generations,
 };
-pub use self::grants::{Grant, MAX_GRANTS, allows, check_grants};
+pub use self::grants::{Grant, MAX_GRANTS, allows, allows_key, check_grants};
 pub use self::registry::{MAX_REGISTRY_BYTES, StoredToken, TokenDefinition, TokenRegistry};
 pub use self::terms::{EXPIRY_NOTICE, MAX_RATE, Terms, parse_date, parse_expiry, parse_pacing, parse_rate};
 use super::key_text;
@@ -67,6 +67,19 @@ pub const CLOSED_START_MARK: &str = "# a new ring waits for its restore\n";
 pub fn has_closed_start_mark(text: &str) -> bool {
     text.lines().any(|line| line.trim() == CLOSED_START_MARK.trim())
 }
+
+/// The tokens that scripts on an AWS instance add to its own file: for kvctl's commands, and for scheduled jobs.
+#[doc(hidden)]
+pub const MACHINE_TOKENS: [&str; 2] = ["root-of-this-machine", "jobs-of-this-machine"];
+/// The admin token that `cluster up` makes for its context.
+#[doc(hidden)]
+pub const KVCTL_TOKEN: &str = "kvctl";
+/// The read token of the playbooks.
+#[doc(hidden)]
+pub const PLAYBOOKS_TOKEN: &str = "playbooks";
+/// The token with which Prometheus on the instances in AWS scrapes the nodes.
+#[doc(hidden)]
+pub const PROMETHEUS_TOKEN: &str = "prometheus-on-nodes";
 
 /// The suffix that a rotation adds to the old token's name.
 #[doc(hidden)]

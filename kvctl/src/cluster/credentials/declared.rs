@@ -17,7 +17,7 @@ use crate::session::Session;
 /// The tokens that a cluster should have.
 pub(crate) struct DeclaredTokens(TokenChange);
 
-/// What applying them does to each token.
+/// The differences between the declared tokens and the cluster's.
 #[derive(Default, Serialize)]
 pub(crate) struct TokenDifferences(Vec<TokenDifference>);
 

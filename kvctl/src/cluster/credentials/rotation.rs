@@ -8,8 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use infra::topology::Topology;
 use kvclient::Client;
-use kvnode_api::credentials::KVCTL_TOKEN;
-use kvnode_api::tokens::{Entry, MAX_TOKENS, Role, Token, TokenHash, TokenRefusal, Tokens};
+use kvnode_api::tokens::{Entry, KVCTL_TOKEN, MAX_TOKENS, Role, Token, TokenHash, TokenRefusal, Tokens};
 use kvnode_runtime::clock;
 
 use super::token_file::deliver_revocation;

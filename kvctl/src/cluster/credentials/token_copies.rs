@@ -25,8 +25,8 @@ pub(crate) async fn refresh_state(session: &Session, target: &Target) {
 }
 
 /// Like [`refresh_state`], but opens no tunnel to AWS, where every command that changes a token updates the shared
-/// state anyway.
-pub(crate) async fn refresh_state_after_up(session: &Session, target: &Target) {
+/// state anyway. Both also rewrite a token file of release 0.8.0.
+pub(crate) async fn refresh_state_without_tunnel(session: &Session, target: &Target) {
     match ClusterHandle::find(session, target) {
         Ok(cluster) if cluster.reachable_topology().is_none() => {
             if let Ok(store) = TokenStore::of_file(cluster, "") {

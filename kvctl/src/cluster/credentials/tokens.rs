@@ -196,7 +196,7 @@ pub(crate) async fn revoke(session: &Session, target: &Target, name: &str, dry_r
     require_quorum(&result)
 }
 
-/// Of several tokens with one name, returns the newest.
+/// Returns the newest token with this name.
 fn find_named<'a>(tokens: &'a [StoredToken], name: &str) -> Option<&'a TokenDefinition> {
     tokens.iter().map(|stored| &stored.token).rfind(|token| token.name == name)
 }

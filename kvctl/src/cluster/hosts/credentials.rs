@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use kvnode_api::credentials::{KVCTL_TOKEN, PLAYBOOKS_TOKEN, TOKENS};
-use kvnode_api::tokens::{Entry, PREVIOUS_SUFFIX, StoredToken};
+use kvnode_api::credentials::TOKENS;
+use kvnode_api::tokens::{Entry, KVCTL_TOKEN, PLAYBOOKS_TOKEN, PREVIOUS_SUFFIX, StoredToken};
 use kvnode_api::types::TokenListDocument;
 
 use super::failure::from_ssh;

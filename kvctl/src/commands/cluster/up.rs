@@ -145,7 +145,7 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
 
     let Some(tokens) = tokens else {
         let exit = bring_up(session).await?;
-        Box::pin(token_copies::refresh_state_after_up(session, target)).await;
+        Box::pin(token_copies::refresh_state_without_tunnel(session, target)).await;
         return Ok(exit);
     };
     // Tokens that would be refused stop the command before it changes anything else.

@@ -7,8 +7,7 @@ mod listing;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 
-use kvnode_api::credentials::KVCTL_TOKEN;
-use kvnode_api::tokens::{Grant, Role, Terms, Token, TokenEdit, parse_expiry, parse_pacing, parse_rate};
+use kvnode_api::tokens::{Grant, KVCTL_TOKEN, Role, Terms, Token, TokenEdit, parse_expiry, parse_pacing, parse_rate};
 use kvnode_runtime::clock;
 use protocol::key::Key;
 use serde::Serialize;

@@ -45,7 +45,7 @@ pub(crate) struct RestoreOptions {
     pub(crate) tokens: RestoredTokens,
 }
 
-/// What a restore takes from the tokens of its backup.
+/// The part of a backup's tokens that a restore loads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RestoredTokens {
     None,

@@ -4,8 +4,7 @@
 //! sides derive it during `up`. After a rotation of the keyring, the old token stays valid until the next `up`.
 
 use infra::network::Network;
-use kvnode_api::credentials::PROMETHEUS_TOKEN;
-use kvnode_api::tokens::{Entry, Role, Token};
+use kvnode_api::tokens::{Entry, PROMETHEUS_TOKEN, Role, Token};
 use sha2::{Digest, Sha256};
 
 use crate::state::ClusterDir;

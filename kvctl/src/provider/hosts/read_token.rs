@@ -5,8 +5,7 @@
 use std::path::PathBuf;
 
 use certificates::write_private;
-use kvnode_api::credentials::PLAYBOOKS_TOKEN;
-use kvnode_api::tokens::{Entry, Role};
+use kvnode_api::tokens::{Entry, PLAYBOOKS_TOKEN, Role};
 
 use crate::state::secrets::{self, Error};
 use crate::state::{ClusterDir, check_private};

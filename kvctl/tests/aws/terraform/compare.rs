@@ -63,7 +63,7 @@ fn both_engines_plan_the_same() {
     let Some(lab) = TerraformTestBed::start() else { return };
     let run = lab.kvctl("compare engines");
     run.exits(0);
-    assert!(run.stdout.starts_with("PASS  The two engines create the same 116 resources."), "{run}");
+    assert!(run.stdout.starts_with("PASS  The two engines create the same 115 resources."), "{run}");
     assert!(
         run.stderr.contains("not compared: module.alb[\"main\"].aws_acm_certificate.lb[\"lb\"].domain_name"),
         "{run}"
@@ -94,13 +94,13 @@ fn both_engines_build_the_same() {
     lab.bed.clear();
     lab.kvctl(UP).exits(0);
     save("terraform.json").exits(0);
-    let built = "The two sides have the same 115 resources.";
+    let built = "The two sides have the same 116 resources.";
     assert_eq!(compare_engines(&lab, "--from terraform.json --with sdk.json", 0), built);
     assert_eq!(compare_engines(&lab, "--from sdk.json --with terraform.json", 0), built);
     // Unlike a plan, a state has every id, so nothing is skipped or inferred from a resource's key.
     let dir = lab.bed.file("state/.aws/kvstore-dev/terraform");
     std::fs::write(lab.bed.file("state.json"), terraform_show_json(&lab, &dir)).expect("written");
-    assert_eq!(compare_engines(&lab, "--from state.json", 0), "The two engines create the same 115 resources.");
+    assert_eq!(compare_engines(&lab, "--from state.json", 0), "The two engines create the same 116 resources.");
     assert_eq!(compare_engines(&lab, "--from state.json --with sdk.json", 0), built);
     // A real difference is reported.
     let census = lab.bed.inventory();

@@ -49,10 +49,12 @@ pub(super) fn check_addresses_without_index(lab: &TerraformTestBed) {
     let (client, path) = (lab.bed.client(), format!("/{STATE_BUCKET}/{CLUSTER}/terraform.tfstate"));
     let mut state: Value = serde_json::from_str(&client.s3("GET", &path, "").body).expect("a state");
     let blocks = state["resources"].as_array_mut().expect("resources").iter_mut();
+    // The backup bucket has always had an index.
+    let blocks = blocks.filter(|block| block["name"] != "backups");
     let instances = blocks.flat_map(|block| block["instances"].as_array_mut().expect("instances"));
     let indexed = instances.filter(|instance| instance["index_key"] == 0);
     let count = indexed.filter_map(|instance| instance.as_object_mut()?.remove("index_key")).count();
-    assert_eq!((count, client.s3("PUT", &path, &state.to_string()).status), (17, 200));
+    assert_eq!((count, client.s3("PUT", &path, &state.to_string()).status), (12, 200));
 
     for line in ["cluster plan", "cluster adopt --engine terraform --yes", UP] {
         let run = lab.kvctl(line);

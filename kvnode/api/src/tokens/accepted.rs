@@ -13,7 +13,7 @@ use super::{Grant, Role, StoredToken, Terms, TokenHash, Tokens, allows};
 /// A token that a node accepts.
 #[derive(Debug)]
 pub struct AcceptedToken {
-    /// Its name, which another token may have too.
+    /// The token's name, which another may have too.
     pub name: String,
     /// The SHA-256 of its secret.
     pub hash: TokenHash,
@@ -21,7 +21,7 @@ pub struct AcceptedToken {
     pub role: Role,
     /// `None` if it has that role on all keys, so that its requests need no check of their keys.
     pub limiting_grants: Option<Arc<[Grant]>>,
-    /// Its expiry, rate and pacing.
+    /// The token's expiry, rate and pacing.
     pub terms: Terms,
     was_used: AtomicBool,
 }

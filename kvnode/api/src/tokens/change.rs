@@ -8,10 +8,9 @@ use std::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Grant, MAX_NAME, MAX_REGISTRY_BYTES, MAX_TOKENS, PREVIOUS_SUFFIX, Role, StoredToken, TokenDefinition, TokenHash,
-    TokenRegistry,
+    Grant, KVCTL_TOKEN, MACHINE_TOKENS, MAX_NAME, MAX_REGISTRY_BYTES, MAX_TOKENS, PLAYBOOKS_TOKEN, PREVIOUS_SUFFIX,
+    PROMETHEUS_TOKEN, Role, StoredToken, TokenDefinition, TokenHash, TokenRegistry,
 };
-use crate::credentials::{KVCTL_TOKEN, MACHINE_TOKENS, PLAYBOOKS_TOKEN, PROMETHEUS_TOKEN};
 
 /// The admin token that kvnode and the chart generate.
 const FIRST_ADMIN_TOKEN: &str = "admin";
@@ -30,7 +29,7 @@ pub enum TokenChange {
     Update {
         /// The name of the token.
         name: String,
-        /// What changes.
+        /// The new grants and limits.
         edit: TokenEdit,
     },
     /// Adds a token with a new secret, and renames the old one to `NAME.previous`.
@@ -40,7 +39,7 @@ pub enum TokenChange {
         /// The SHA-256 of the new secret.
         #[cfg_attr(feature = "openapi", schema(value_type = String, pattern = "^[0-9a-fA-F]{64}$"))]
         hash: TokenHash,
-        /// What the new token does not inherit.
+        /// The grants and limits that the new token does not inherit.
         #[serde(default)]
         edit: TokenEdit,
     },
@@ -96,11 +95,11 @@ impl TokenEdit {
     }
 }
 
-/// What a change does to one token.
+/// The effect of a change on one token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenEffect {
-    /// What happens to it.
+    /// The kind of effect.
     pub effect: EffectKind,
     /// The token afterwards, or before its revocation.
     pub token: TokenDefinition,
@@ -113,7 +112,7 @@ pub struct TokenEffect {
 pub enum EffectKind {
     /// It becomes valid.
     Create,
-    /// Its name, grants or limits change.
+    /// The token's name, grants or limits change.
     Update,
     /// It is revoked.
     Revoke,
@@ -178,7 +177,7 @@ pub enum TokenRefusal {
     TooLarge,
 }
 
-/// What a decision is based on.
+/// The inputs of a decision.
 #[derive(Debug, Clone, Copy)]
 pub struct TokenFacts<'a> {
     /// The tokens of the file and the registry.
@@ -194,9 +193,9 @@ pub struct TokenFacts<'a> {
 /// An accepted change.
 #[derive(Debug, Default)]
 pub struct TokenDecision {
-    /// What to merge into every copy.
+    /// The versions and revocations to merge into every copy.
     pub delta: TokenRegistry,
-    /// What that does to each token.
+    /// The effect on each token.
     pub effects: Vec<TokenEffect>,
 }
 
@@ -242,7 +241,7 @@ fn is_kvctl_token(stored: &StoredToken) -> bool {
     stored.line.is_some() && [KVCTL_TOKEN, PROMETHEUS_TOKEN].contains(&stored.token.name.as_str())
 }
 
-/// Whether a token belongs to the tools that run the cluster, so that nobody declares it.
+/// Whether a token belongs to kvctl, kvnode or the chart, and so is never declared.
 fn is_infrastructure_token(stored: &StoredToken) -> bool {
     let owner = stored.token.name.trim_end_matches(PREVIOUS_SUFFIX);
     stored.line.is_some() && [KVCTL_TOKEN, PROMETHEUS_TOKEN, PLAYBOOKS_TOKEN, FIRST_ADMIN_TOKEN].contains(&owner)
@@ -255,7 +254,7 @@ struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    /// Of two lines with one hash, the last one counts.
+    /// Returns the token with this hash. If two lines have it, the last one counts.
     fn find(&self, hash: TokenHash) -> Option<&'a StoredToken> {
         self.facts.accepted.iter().rfind(|stored| stored.token.hash == hash)
     }

@@ -55,6 +55,12 @@ pub fn allows(grants: &[Grant], role: Role, covers: impl Fn(&[u8]) -> bool) -> b
     grants.iter().any(|grant| grant.role >= role && covers(&grant.prefix))
 }
 
+/// Whether one grant has at least `role` on a key, and so on all keys that begin with it.
+#[must_use]
+pub fn allows_key(grants: &[Grant], role: Role, key: &[u8]) -> bool {
+    allows(grants, role, |prefix| key.starts_with(prefix))
+}
+
 /// Checks that one token can have these grants.
 pub fn check_grants(grants: &[Grant]) -> Result<(), String> {
     if !(1..=MAX_GRANTS).contains(&grants.len()) {

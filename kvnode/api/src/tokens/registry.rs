@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use super::grants::check_grants;
 use super::{Entry, Grant, LineError, MAX_RATE, Role, Terms, TokenHash, is_name};
-use crate::credentials::fingerprint;
 
 /// The size as JSON beyond which only revocations are added. kvctl reads 512 KiB of a backup to find its header.
 pub const MAX_REGISTRY_BYTES: usize = 384 * 1024;
@@ -110,7 +109,7 @@ impl From<&Entry> for StoredToken {
     fn from(entry: &Entry) -> Self {
         let grant = Grant { role: entry.role, prefix: entry.prefix().unwrap_or_default().into_owned() };
         let token = TokenDefinition::new(entry.owner(), entry.hash, vec![grant], entry.terms());
-        Self { version: 0, token, created_by: None, line: Some(fingerprint(&entry.line())) }
+        Self { version: 0, token, created_by: None, line: Some(short_hash(TokenHash::of(entry.line().as_bytes()))) }
     }
 }
 

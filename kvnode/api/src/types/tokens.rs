@@ -19,7 +19,7 @@ pub struct TokenListDocument {
     /// The hash of the request's own token.
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     pub caller: Option<TokenHash>,
-    /// What the cluster itself keeps.
+    /// The tokens and revocations that the cluster itself keeps.
     pub registry: TokenRegistry,
     /// The nodes that were asked.
     pub nodes: TokenNodes,
@@ -32,7 +32,7 @@ pub struct TokenUse {
     /// The hash of the token.
     #[cfg_attr(feature = "openapi", schema(value_type = String))]
     pub hash: TokenHash,
-    /// Its age in seconds.
+    /// The time since the use.
     pub seconds_ago: u64,
 }
 
@@ -56,7 +56,7 @@ pub struct TokenNodes {
 pub struct TokenChangeDocument {
     /// Empty if nothing had to change.
     pub effects: Vec<TokenEffect>,
-    /// What the cluster keeps after the change.
+    /// The tokens and revocations that the cluster keeps after the change.
     pub registry: TokenRegistry,
     /// The nodes that have the change, and those that lack it.
     pub nodes: TokenNodes,

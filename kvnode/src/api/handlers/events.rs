@@ -29,7 +29,7 @@ use crate::api::limits::MAX_CONNECTION_WATCHES;
 use crate::api::problem::{ApiError, NO_RING, NO_RING_HINT, OVERLOADED, QUORUM_UNAVAILABLE};
 use crate::api::response::{HttpResponse, ResponseEvents, with_content_type};
 use crate::api::session::ConnectionSession;
-use crate::api::tokens::{AcceptedTokens, Role, Terms};
+use crate::api::tokens::{AcceptedTokens, Role, Terms, allows_key};
 use crate::api::types::{ListItem, times};
 use crate::node::service::NodeService;
 use crate::node::watch::{WatchError, WatchNotice, WatchQuery, WatchStart, WatchedChange};
@@ -241,7 +241,7 @@ impl WatchAuthorization {
             let token = &tokens.all()[position];
             (self.position, self.terms) = (position, token.terms);
             let grants = token.limiting_grants.as_deref();
-            grants.is_none_or(|grants| super::scope::allows_key(grants, Role::Read, &self.prefix))
+            grants.is_none_or(|grants| allows_key(grants, Role::Read, &self.prefix))
         });
         match authorized {
             Ok(Some(is_in_scope)) => is_in_scope,

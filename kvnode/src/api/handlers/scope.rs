@@ -12,7 +12,7 @@ use super::action::ApiAction;
 use super::{auth, events, kv, list, terraform};
 use crate::api::key_text;
 use crate::api::problem::{ApiError, FORBIDDEN};
-use crate::api::tokens::{Grant, Role, allows};
+use crate::api::tokens::{Grant, Role, allows, allows_key};
 use crate::api::types::BatchOperation;
 
 /// The token's grants, stored in the request's extensions.
@@ -77,11 +77,6 @@ pub(super) fn check_request(action: ApiAction, parts: &mut Parts, grants: Arc<[G
         parts.extensions.insert(TokenGrants(grants));
     }
     Ok(())
-}
-
-/// Whether a grant covers a key, and so all keys that begin with it.
-pub(super) fn allows_key(grants: &[Grant], role: Role, key: &[u8]) -> bool {
-    allows(grants, role, |prefix| key.starts_with(prefix))
 }
 
 fn outside_prefix_error(grants: &[Grant], role: Role) -> ApiError {

@@ -47,7 +47,7 @@ struct CompareReply {
     uses: Vec<TokenUse>,
 }
 
-/// What a comparison sends and asks for at first.
+/// The first request of a comparison.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Comparison {
     Fingerprint,

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
-use kvnode_api::credentials::{MACHINE_TOKENS, fingerprint};
-use kvnode_api::tokens::{AcceptedTokens, Entry, StoredToken, TokenHash, TokenRegistry, Tokens};
+use kvnode_api::credentials::fingerprint;
+use kvnode_api::tokens::{AcceptedTokens, Entry, MACHINE_TOKENS, StoredToken, TokenHash, TokenRegistry, Tokens};
 use kvnode_api::types::TokenUse;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -36,7 +36,7 @@ impl RegistryCopy {
     }
 }
 
-/// What the accepted tokens are derived from.
+/// The inputs from which the accepted tokens are derived.
 struct Sources {
     file: Vec<Entry>,
     copy: Arc<RegistryCopy>,

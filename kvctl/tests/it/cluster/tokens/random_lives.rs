@@ -1,6 +1,6 @@
 //! Two operators change tokens on real nodes, between crashes, pauses, old state directories and restores.
 //!
-//! After each step, every node that runs must accept exactly what the operators were told. `KVSTORE_SEED` repeats the
+//! After each step, every node that runs must accept exactly the tokens that were reported as valid. `KVSTORE_SEED` repeats the
 //! steps.
 
 use std::collections::BTreeMap;

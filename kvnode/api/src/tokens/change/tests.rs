@@ -1,4 +1,4 @@
-//! Tests of the decisions, and of whole lives of a cluster's tokens against a record of what operators were told.
+//! Tests of the decisions, and of whole lives of a cluster's tokens against a record of the successful commands.
 
 use std::collections::BTreeMap;
 
@@ -211,7 +211,7 @@ struct World {
     reached: Vec<usize>,
     states: Vec<Copy>,
     backups: Vec<TokenRegistry>,
-    /// The oracle: each valid token's name and grants, by its secret, as its operator was told.
+    /// The oracle: each valid token's name and grants, by its secret, after its last successful command.
     live: BTreeMap<String, (String, String)>,
     dead: Vec<String>,
 }

@@ -216,7 +216,9 @@ async fn plan_destroy(
         let is_left_to_kvctl = matches!(found.kind(), Kind::Volume | Kind::Bucket) || !ids_in_state.contains(&found.id);
         if is_own(found) && is_left_to_kvctl {
             let name = format!("{} {}", step.kind().noun(), step.name);
-            let reason = format!("{}, {}", found.id, step.because);
+            // An ARN is wider than a terminal.
+            let id = if found.id.starts_with("arn:") { String::new() } else { format!("{}, ", found.id) };
+            let reason = format!("{id}{}", step.because);
             leftovers.push((name, reason));
         }
     }
