@@ -5,7 +5,7 @@
 use super::list::ResourceList;
 use super::services::artifact_object;
 use crate::network::Network;
-use crate::resource::{Bucket, DesiredResource, ResourceKey, Spec};
+use crate::resource::{Bucket, DesiredResource, Object, ResourceKey, Spec};
 use crate::user_data::scripts::{self, JobDigests};
 
 /// The name of the inline policy that lets the nodes write backups.
@@ -45,4 +45,11 @@ pub fn add_job_files(resources: &mut Vec<DesiredResource>, network: &Network, ac
         }
     }
     resources.extend(files);
+}
+
+/// Whether [`add_job_files`] adds this kind of resource, which a snapshot does not record.
+#[must_use]
+pub fn is_job_file(spec: &Spec) -> bool {
+    let names = [scripts::JOBS.name, "kvctl", "prometheus", scripts::RULES.name];
+    matches!(spec, Spec::Object(file) if names.iter().any(|name| file.path == Object::file_path(&file.sha256, name)))
 }

@@ -23,7 +23,7 @@ use list::ResourceList;
 
 pub use alerts::accept_earlier_alarms;
 pub use instances::DATA_DEVICE;
-pub use jobs::{BACKUP_POLICY, add_job_files};
+pub use jobs::{BACKUP_POLICY, add_job_files, is_job_file};
 // The argument of `add_job_files`.
 pub(crate) use crate::user_data::scripts::JobDigests;
 pub use operator::operator_policy;

@@ -248,14 +248,15 @@ fn token_cert_and_log_commands_work_without_restart() {
     // The extra parameters of a split token list do not count as drift.
     bed.kvctl("cluster plan").exits(0);
 
-    // A revocation needs only the tunnel. The failed delivery of the file is reported, and the next `up` completes it.
+    // Without the plugin, a revocation travels in the file. A failed delivery is reported, and the next `up` completes it.
     bed.client().configure(&json!({ "denied": ["ssm:SendCommand"] }));
     let run = bed.kvctl("token revoke app999");
-    assert!(run.exits(0).stderr.contains("the token files may lack"), "{run}");
-    assert_eq!(list_with_token(&bed, "last"), [15].into());
+    run.exits(14);
+    assert!(run.stderr.contains("kvctl cluster up"), "{run}");
+    assert_eq!(list_with_token(&bed, "last"), [0].into(), "nodes go on with what they had");
     bed.client().configure(&json!({ "denied": [] }));
     bed.kvctl(UP).exits(0);
-    assert!(read_from_all(&instances, "etc/kvstore/credentials/tokens").iter().all(|list| !list.contains("app999")));
+    assert_eq!(list_with_token(&bed, "last"), [15].into());
 
     let certificates = read_from_all(&instances, "etc/kvstore/credentials/certificate.pem");
     bed.kvctl("certs renew --node b1").exits(0);

@@ -11,6 +11,7 @@
 
 mod accepted;
 mod change;
+mod documents;
 mod grants;
 mod registry;
 mod terms;
@@ -29,6 +30,7 @@ pub use self::accepted::{AcceptedToken, AcceptedTokens};
 pub use self::change::{
     EffectKind, TokenChange, TokenDecision, TokenEdit, TokenEffect, TokenFacts, TokenRefusal, find_generations,
 };
+pub use self::documents::{TokenChangeDocument, TokenListDocument, TokenNodes, TokenUse};
 pub use self::grants::{Grant, MAX_GRANTS, allows, allows_key, check_grants};
 pub use self::registry::{MAX_REGISTRY_BYTES, StoredToken, TokenDefinition, TokenRegistry};
 pub use self::terms::{EXPIRY_NOTICE, MAX_RATE, Terms, parse_date, parse_expiry, parse_pacing, parse_rate};
@@ -45,7 +47,7 @@ pub const MAX_NAME: usize = 63;
 const HEADER: &str = "# role name sha256-of-the-token; to change these, use kvctl token\n";
 /// The first line of a file that kvctl or the chart wrote up to release 0.8.0. Only in such a file, the line of a token
 /// may begin with one of the following markers.
-const MARKED_HEADER: &str = "# role name sha256-of-the-token; made by kvctl token";
+const MARKED_HEADER: &str = "# role name sha256-of-the-token; made by kvctl token\n";
 const PREFIX_MARKER: &str = "# ";
 const EXTRA_MARKER: &str = "#+ ";
 const TERMS_MARKER: &str = "#: ";
@@ -54,7 +56,7 @@ const TERMS_MARKER: &str = "#: ";
 #[doc(hidden)]
 #[must_use]
 pub fn has_marked_lines(text: &str) -> bool {
-    text.lines().any(|line| line.trim() == MARKED_HEADER)
+    text.lines().any(|line| line.trim() == MARKED_HEADER.trim())
 }
 
 /// The line that makes a ring start closed if a node forms it by itself. The token file is the one file that kvctl can

@@ -8,7 +8,6 @@ mod backup;
 mod data;
 mod health;
 mod maintenance;
-mod tokens;
 mod whole;
 
 use std::collections::BTreeMap;
@@ -28,7 +27,6 @@ pub use maintenance::{
     CompactAsked, DeletesDocument, LoadDocument, LoadPoint, ReclaimDocument, ReclaimState, RecoveryRequest,
     RecoveryResponse, RepairAsked, RepairDocument,
 };
-pub use tokens::{TokenChangeDocument, TokenListDocument, TokenNodes, TokenUse};
 
 pub use crate::times;
 

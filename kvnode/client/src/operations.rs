@@ -12,13 +12,13 @@ use serde::Serialize;
 use super::call::ApiCall;
 use super::{Client, Consistency, Error};
 use kvnode_api::key_text;
-use kvnode_api::tokens::{TokenChange, TokenRegistry};
+use kvnode_api::tokens::{TokenChange, TokenChangeDocument, TokenListDocument, TokenRegistry};
 use kvnode_api::types::{
     BackupDocument, BackupRequest, BatchOperation, BatchRequest, BatchResponse, BatchResult, BootstrapRequest,
     BootstrapResponse, ClusterDocument, CompactAsked, DrainDocument, EpochDocument, ExplainDocument, HealthDocument,
     LeaseDocument, LeaseRequest, ListDocument, LoadDocument, NodeDocument, NodesDocument, OpenResponse, Outcome,
     PartitionsDocument, Problem, RecoveryRequest, RecoveryResponse, RepairAsked, RingChangeRequest, RingChangeResponse,
-    RingDocument, RingHistoryDocument, TokenChangeDocument, TokenListDocument, VersionDocument,
+    RingDocument, RingHistoryDocument, VersionDocument,
 };
 
 pub use kvnode_api::types::VersionDocument as Version;

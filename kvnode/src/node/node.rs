@@ -8,8 +8,10 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use kvnode_api::tokens::{AcceptedTokens, TokenChange, TokenHash, TokenRegistry, Tokens};
-use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument, TokenChangeDocument, TokenListDocument};
+use kvnode_api::tokens::{
+    AcceptedTokens, TokenChange, TokenChangeDocument, TokenHash, TokenListDocument, TokenRegistry, Tokens,
+};
+use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument};
 use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName};
 use protocol::key::Key;
 use protocol::lease::{LeaseClaim, LeaseDecision};

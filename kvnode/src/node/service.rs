@@ -7,10 +7,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use kvnode_api::tokens::{TokenChange, TokenHash, TokenRegistry};
-use kvnode_api::types::{
-    BackupDocument, BackupRequest, HealthDocument, ReclaimDocument, TokenChangeDocument, TokenListDocument,
-};
+use kvnode_api::tokens::{TokenChange, TokenChangeDocument, TokenHash, TokenListDocument, TokenRegistry};
+use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument, ReclaimDocument};
 use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName};
 use protocol::key::Key;
 use protocol::lease;

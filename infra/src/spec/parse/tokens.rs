@@ -52,7 +52,11 @@ pub fn parse_tokens<T>(
 fn read_item(reader: &mut YamlReader, item: &YamlItem) -> Option<DeclaredToken> {
     let section = reader.item(item, &KEYS)?;
     if let Some(missing) = REQUIRED_KEYS.iter().find(|key| !section.has(key)) {
-        reader.add_problem(&item.path, format!("{missing} is missing"), "kvctl token generate prints an entry");
+        reader.add_problem(
+            &item.path,
+            format!("{missing} is missing"),
+            "to make an entry: kvctl token generate NAME --out FILE",
+        );
         return None;
     }
 

@@ -60,10 +60,11 @@ fn read_certificate<'a>(reader: &mut ResourceReader<'a>, item: &'a TerraformReso
 }
 
 /// Adds the certificate that kvctl keeps outside the state, as the specification has it, with its listener's tags.
-pub(super) fn add_imported_certificate(reader: &mut ResourceReader<'_>, network: &Network) {
+/// Returns a note that says so.
+pub(super) fn add_imported_certificate(reader: &mut ResourceReader<'_>, network: &Network) -> Option<String> {
     let document = reader.document();
-    let Some(arn) = &document.imported_certificate else { return };
-    let Some(listener) = document.items.iter().find(|item| item.text("certificate_arn") == Some(arn)) else { return };
+    let arn = document.imported_certificate.as_ref()?;
+    let listener = document.items.iter().find(|item| item.text("certificate_arn") == Some(arn))?;
 
     let name = network.name(&format!("cert-{}", Certificate::IMPORTED_ROLE));
     let mut tags = tags(listener);
@@ -74,7 +75,7 @@ pub(super) fn add_imported_certificate(reader: &mut ResourceReader<'_>, network:
     reader.begin(listener);
     let found = ObservedResource { id: arn.clone(), name, tags, spec, condition: ResourceStatus::Ready };
     reader.push(found, None, ChildOrigin::Separate);
-    reader.note("the certificate is not checked, because kvctl keeps it outside Terraform's state".to_owned());
+    Some("the certificate is not checked, because kvctl keeps it outside Terraform's state".to_owned())
 }
 
 /// Returns the hosted zone of the record that validates a requested certificate.

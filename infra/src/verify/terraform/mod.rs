@@ -122,8 +122,9 @@ pub fn read(text: &str, network: &Network) -> Result<TerraformReading, ReadError
         }
     }
     filters::drop_inline_duplicates(&mut reader);
-    balancer::add_imported_certificate(&mut reader, network);
+    let certificate_note = balancer::add_imported_certificate(&mut reader, network);
     let (observed, vpc_ipv6, mut notes, details) = reader.finish(network.cluster());
+    notes.extend(certificate_note);
     if document.is_partial {
         notes.push("the plan covers only a part of the configuration".to_owned());
     }

@@ -53,8 +53,14 @@ fn compare_with_spec(input: &ComparisonInput, target: &AwsTarget) -> Result<Engi
 
 /// Compares two files about one cluster. Account ids are masked in both, because snapshots mask them.
 fn compare_files(network: &Network, first: &ComparisonInput, second: &ComparisonInput) -> EngineComparison {
-    let first = first.without_account();
-    let second = second.without_account();
+    let mut first = first.without_account();
+    let mut second = second.without_account();
+    if [first.side, second.side].contains(&ComparisonSide::Snapshot) {
+        for input in [&mut first, &mut second] {
+            input.reading.snapshot.observed.found.retain(|found| !infra::desired::is_job_file(&found.spec));
+        }
+    }
+
     let model = ResourceGraph::desired(&comparison::desired_resources_for_reading(network, &first.reading, None));
     let graph = ResourceGraph::of_reading(&first.reading, Some(&model));
     comparison::compare(&graph, first.side, &second.reading, second.side)

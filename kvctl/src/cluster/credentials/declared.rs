@@ -3,8 +3,7 @@
 //! A token that the file lacks is only named, unless pruning is asked for: a revocation is final, and the file may be
 //! outdated.
 
-use kvnode_api::tokens::{EffectKind, TokenChange, TokenDefinition, TokenEffect};
-use kvnode_api::types::TokenListDocument;
+use kvnode_api::tokens::{EffectKind, TokenChange, TokenDefinition, TokenEffect, TokenListDocument};
 use serde::Serialize;
 
 use super::token_store::{self, TokenStore};
@@ -119,7 +118,7 @@ impl TokenDifferences {
                 .push("undeclared tokens stay valid; --prune-tokens revokes them for good, except your own".to_owned());
         }
         if has(EffectKind::StaysRevoked) {
-            lines.push("a revoked token needs a new secret: kvctl token generate NAME".to_owned());
+            lines.push("a revoked token needs a new secret: kvctl token generate NAME --out FILE".to_owned());
         }
         lines.join("\n")
     }

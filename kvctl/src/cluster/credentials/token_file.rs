@@ -5,9 +5,9 @@
 
 use kvnode_api::credentials::TOKENS;
 use kvnode_api::tokens::{
-    EffectKind, Entry, StoredToken, TokenChange, TokenDecision, TokenHash, TokenRegistry, Tokens,
+    EffectKind, Entry, StoredToken, TokenChange, TokenChangeDocument, TokenDecision, TokenHash, TokenListDocument,
+    TokenNodes, TokenRegistry, Tokens,
 };
-use kvnode_api::types::{TokenChangeDocument, TokenListDocument, TokenNodes};
 
 use super::confirmation;
 use crate::cluster::dispatch::{ClusterHandle, CredentialChange};

@@ -7,8 +7,10 @@ use std::any::Any;
 use std::time::Duration;
 
 use kvclient::Client;
-use kvnode_api::tokens::{TokenChange, TokenDecision, TokenFacts, TokenHash, TokenRefusal, TokenRegistry};
-use kvnode_api::types::{TokenChangeDocument, TokenListDocument};
+use kvnode_api::tokens::{
+    TokenChange, TokenChangeDocument, TokenDecision, TokenFacts, TokenHash, TokenListDocument, TokenRefusal,
+    TokenRegistry,
+};
 use kvnode_runtime::clock;
 
 use super::token_file;
@@ -77,7 +79,9 @@ impl TokenStore {
             }
             (ApiFailure::Unavailable(error), Some(cluster)) => {
                 dispatch::refresh_credentials(session, target).await;
-                Self::of_file(cluster, error.message())
+                let reason = error.message();
+                Self::of_file(cluster, reason)
+                    .map_err(|failure| failure.hint(format!("the nodes could not be asked either: {reason}")))
             }
             (ApiFailure::OldNodes, None) => Err(CommandError::new(Exit::Refused, "the nodes do not manage tokens")
                 .hint("nothing was changed; finish the upgrade from release 0.8.0, or change their token files")

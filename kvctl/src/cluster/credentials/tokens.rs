@@ -4,10 +4,9 @@
 //! as `NAME.previous` until it is revoked, so that no client is refused meanwhile.
 
 use kvnode_api::tokens::{
-    EffectKind, Grant, PREVIOUS_SUFFIX, Role, StoredToken, Terms, Token, TokenChange, TokenDefinition, TokenEdit,
-    TokenRefusal, find_generations,
+    EffectKind, Grant, PREVIOUS_SUFFIX, Role, StoredToken, Terms, Token, TokenChange, TokenChangeDocument,
+    TokenDefinition, TokenEdit, TokenNodes, TokenRefusal, find_generations,
 };
-use kvnode_api::types::{TokenChangeDocument, TokenNodes};
 
 use super::token_store::{TokenStore, refusal_error};
 use crate::cluster::dispatch::Target;

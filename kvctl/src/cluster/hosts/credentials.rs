@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use kvnode_api::credentials::TOKENS;
-use kvnode_api::tokens::{Entry, KVCTL_TOKEN, PLAYBOOKS_TOKEN, PREVIOUS_SUFFIX, StoredToken};
-use kvnode_api::types::TokenListDocument;
+use kvnode_api::tokens::{Entry, KVCTL_TOKEN, PLAYBOOKS_TOKEN, PREVIOUS_SUFFIX, StoredToken, TokenListDocument};
 
 use super::failure::from_ssh;
 use super::target::HostsTarget;

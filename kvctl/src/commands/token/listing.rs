@@ -5,8 +5,7 @@
 use std::num::NonZeroU32;
 
 use kvnode_api::times;
-use kvnode_api::tokens::{PREVIOUS_SUFFIX, Role, StoredToken, TokenDefinition};
-use kvnode_api::types::TokenListDocument;
+use kvnode_api::tokens::{PREVIOUS_SUFFIX, Role, StoredToken, TokenDefinition, TokenListDocument};
 use kvnode_runtime::clock;
 use serde::Serialize;
 

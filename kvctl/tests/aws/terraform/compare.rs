@@ -100,7 +100,7 @@ fn both_engines_build_the_same() {
     // Unlike a plan, a state has every id, so nothing is skipped or inferred from a resource's key.
     let dir = lab.bed.file("state/.aws/kvstore-dev/terraform");
     std::fs::write(lab.bed.file("state.json"), terraform_show_json(&lab, &dir)).expect("written");
-    assert_eq!(compare_engines(&lab, "--from state.json", 0), "The two engines create the same 116 resources.");
+    assert_eq!(compare_engines(&lab, "--from state.json", 0), "The two engines create the same 118 resources.");
     assert_eq!(compare_engines(&lab, "--from state.json --with sdk.json", 0), built);
     // A real difference is reported.
     let census = lab.bed.inventory();

@@ -45,6 +45,9 @@ const KEYS: &[Row] = &[
 const CREDENTIALS: &[Row] = &[
     ("token create app", 0),
     ("token rotate app --end-old", 0),
+    ("token update app --rate 5", 0),
+    ("token generate other --out other.token", 0),
+    ("token apply -f missing.yaml", 2),
     ("token list", 0),
     ("token revoke app", 0),
     ("certs show", 0),

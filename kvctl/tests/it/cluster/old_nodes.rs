@@ -39,7 +39,7 @@ fn running_nodes_before_0_8_0_are_not_changed() {
         "repair",
         "compact",
         "drill node-loss a1",
-        "token create app --role read",
+        "token rotate",
         "certs renew",
         "certs rotate-keyring",
     ] {

@@ -77,6 +77,8 @@ fn requests_to_selected(local: &LocalTestCluster) -> u64 {
 fn check_selected_cluster_is_untouched(selector: Selector) {
     let local = LocalTestCluster::new();
     fs::write(local.path("keys.env"), "IMPORTED=1\n").expect("written");
+    let tokens = format!("tokens: [{{name: from-git, hash: {}, allow: [read]}}]\n", "ab".repeat(32));
+    fs::write(local.path("tokens.yaml"), tokens).expect("written");
     start_cluster(&local, SECOND, SECOND_FILE, FOUR_NODES);
     local.succeeds(&format!("kv put owner {SECOND}"));
     start_cluster(&local, SELECTED, "selected.yaml", ONE_NODE);

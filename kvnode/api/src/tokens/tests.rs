@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use super::*;
 
 fn with_marks(lines: &str) -> String {
-    format!("{MARKED_HEADER}\n{lines}")
+    format!("{MARKED_HEADER}{lines}")
 }
 
 fn entry(role: Role, name: &str, seed: u8) -> (Token, Entry) {

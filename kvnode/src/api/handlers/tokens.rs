@@ -10,8 +10,10 @@ use super::{audit, query};
 use crate::api::body::{self, RequestBody};
 use crate::api::problem::{ApiError, INVALID_BODY, NOT_KEPT, QUORUM_UNAVAILABLE, TOKEN_CONFLICT};
 use crate::api::response::{HttpResponse, json};
-use crate::api::tokens::{MAX_REGISTRY_BYTES, TokenChange, TokenEffect, TokenRefusal, TokenRegistry};
-use crate::api::types::{Outcome, TokenChangeDocument, TokenListDocument};
+use crate::api::tokens::{
+    MAX_REGISTRY_BYTES, TokenChange, TokenChangeDocument, TokenEffect, TokenListDocument, TokenRefusal, TokenRegistry,
+};
+use crate::api::types::Outcome;
 use crate::node::service::{NodeService, TokenChangeError};
 
 /// Leaves room for white space around the largest registry.

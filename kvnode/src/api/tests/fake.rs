@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use kvnode_api::tokens::{TokenChange, TokenHash, TokenRegistry};
+use kvnode_api::tokens::{TokenChange, TokenChangeDocument, TokenHash, TokenListDocument, TokenRegistry};
 use kvnode_api::types::{BackupDocument, BackupRequest, HealthDocument, ReclaimDocument};
-use kvnode_api::types::{TokenChangeDocument, TokenListDocument};
 use parking_lot::Mutex;
 use protocol::id::{ClusterId, EpochNumber, NodeId, NodeName, PartitionId};
 use protocol::key::Key;

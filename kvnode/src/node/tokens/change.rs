@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kvnode_api::tokens::{TokenChange, TokenFacts, TokenHash};
-use kvnode_api::types::{TokenChangeDocument, TokenListDocument, TokenNodes, TokenUse};
+use kvnode_api::tokens::{
+    TokenChange, TokenChangeDocument, TokenFacts, TokenHash, TokenListDocument, TokenNodes, TokenUse,
+};
 use protocol::id::NodeId;
 
 use super::exchange::{self, Comparison, EXCHANGE_TIMEOUT, TokenRequest, compare_and_persist, connected_peers};

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use kvnode_api::tokens::TokenRegistry;
-use kvnode_api::types::TokenUse;
+use kvnode_api::tokens::{TokenRegistry, TokenUse};
 use protocol::id::NodeId;
 use protocol::register::ReplicaRefusal;
 use serde::de::DeserializeOwned;

@@ -8,8 +8,9 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use kvnode_api::credentials::fingerprint;
-use kvnode_api::tokens::{AcceptedTokens, Entry, MACHINE_TOKENS, StoredToken, TokenHash, TokenRegistry, Tokens};
-use kvnode_api::types::TokenUse;
+use kvnode_api::tokens::{
+    AcceptedTokens, Entry, MACHINE_TOKENS, StoredToken, TokenHash, TokenRegistry, TokenUse, Tokens,
+};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

@@ -52,7 +52,7 @@ const CONTRACT: ImportRules = &[
     ("terraform", &[]),
     ("times", &[]),
     ("tokens", &["key_text", "times"]),
-    ("types", &["times", "tokens"]),
+    ("types", &["times"]),
     ("version", &["types"]),
     ("health", &["credentials", "times", "tokens", "types"]),
     ("lib", &[]),

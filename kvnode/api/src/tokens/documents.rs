@@ -1,12 +1,12 @@
 //! The responses of the routes that list and change tokens.
 //!
-//! They hold hashes and never a secret. The requests and the rules are in `tokens`.
+//! They hold hashes and never a secret. The requests and their rules are in `change`.
 
 use serde::{Deserialize, Serialize};
 #[cfg(feature = "openapi")]
 use utoipa::ToSchema;
 
-use crate::tokens::{StoredToken, TokenEffect, TokenHash, TokenRegistry};
+use super::{StoredToken, TokenEffect, TokenHash, TokenRegistry};
 
 /// The tokens that the responding node accepts, after it has merged the copies of the nodes that it reaches.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
