@@ -6,6 +6,7 @@ The scenario only uses kvctl, HTTPS and the AWS API, so it is the same in a real
 import base64
 import json
 import os
+import re
 import signal
 import ssl
 import subprocess
@@ -81,7 +82,8 @@ class Cluster:
         kept = [line for line in self.base.splitlines() if line.partition(":")[0] not in settings]
         lines = [*kept, *(f"{key}: {value}" for key, value in settings.items())]
         (self.directory / "cluster.yaml").write_text("\n".join(lines) + "\n")
-        self.has_had_backups |= any(line.startswith("backups: daily") for line in lines)
+        # Backups are the default, and `cluster init` quotes their value.
+        self.has_had_backups |= not any(re.match(r"backups: *[\"']?off\b", line) for line in lines)
 
     def unprotect(self) -> None:
         """Turns off the deletion protection that `cluster init` writes, as a refused `down` advises."""
