@@ -99,9 +99,9 @@ pub enum Error {
     Gossip(SettingOutOfRange),
     #[error("the version of this program cannot be advertised to others")]
     Release(#[source] ReleaseError),
-    /// The stored ring cannot be loaded.
+    /// The stored ring or tokens cannot be loaded.
     #[error(transparent)]
-    Ring(#[from] crate::node::adoption::LoadError),
+    Load(#[from] crate::node::LoadError),
     #[error("cannot watch for signals")]
     Signals(#[source] io::Error),
     #[error("cannot start a thread")]

@@ -169,14 +169,14 @@ def selected_pods(service: str) -> set[str]:
     return {endpoint["targetRef"]["name"] for it in slices for endpoint in it["endpoints"] or []}
 
 
-def token_statuses(token: str) -> set[int]:
-    """Reads the application's key from each node."""
+def token_statuses(token: str, key: str = "shop/schema") -> set[int]:
+    """Reads a key from each node."""
     statuses = set()
     for pod in node_pods().values():
         with closing(ServiceClient()) as client:
             client.host = pod["status"]["podIP"]
             client.token = token
-            statuses.add(client.call("GET", "/v1/kv/shop/schema?timeout=10s")[0])
+            statuses.add(client.call("GET", f"/v1/kv/{key}?timeout=10s")[0])
     return statuses
 
 
@@ -306,10 +306,12 @@ def install() -> None:
 
 def token_outside_the_chart() -> None:
     token = kvctl("token create reports --allow read:shop/ --allow write:reports/").strip()
+    kvctl("kv put reports/daily 1")
     upgrade()
-    assert token_statuses(token) == {200}
+    assert token_statuses(token, "reports/daily") == {200}
     kvctl("token revoke reports")
-    assert token_statuses(token) == {401}
+    assert token_statuses(token, "reports/daily") == {401}
+    kvctl("kv delete reports/daily")
 
 
 def network_policy() -> None:

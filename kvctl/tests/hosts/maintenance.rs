@@ -304,9 +304,27 @@ fn abandoned_patch_takes_no_second_node(cluster: &mut HostsCluster) {
     assert_eq!(on_each(cluster, BOOT_ID), boots);
 }
 
+fn wait_for_dashboard_to_show(cluster: &mut HostsCluster, expected: &str) {
+    let dashboard = start(cluster, "dashboard --port 8099");
+    let link = wait::until(TIMEOUT, || {
+        let output = dashboard.output();
+        output.lines().find(|line| line.starts_with("http://")).map(str::to_owned).ok_or(output)
+    });
+
+    let jar = cluster.file("cookies");
+    wait::until(TIMEOUT, || {
+        let mut curl = Command::new("ip");
+        curl.args(["netns", "exec", &cluster.lab.name, "curl", "-s", "--noproxy", "*", "-m", "30"]);
+        curl.args([&link, "http://127.0.0.1:8099/looks.json"]).arg("-b").arg(&jar).arg("-c").arg(&jar);
+        let seen = String::from_utf8_lossy(&curl.output().expect("curl runs").stdout).into_owned();
+        seen.contains(expected).then_some(()).ok_or(seen)
+    });
+}
+
 fn stopped_node_starts_with_the_declared_settings(cluster: &mut HostsCluster) {
     run(cluster, "node stop b1", 0);
     assert!(run(cluster, "cluster status", 10).contains("start b1: kvctl node start b1"));
+    wait_for_dashboard_to_show(cluster, "kvctl node start b1");
     write_spec(cluster, "{max-value-size: 64KiB}");
 
     let reported = run(cluster, UP, 0);

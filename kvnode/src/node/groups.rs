@@ -14,7 +14,7 @@ use super::membership::clocks;
 use super::membership::members::Members;
 use super::outcomes::rounds;
 use super::outcomes::state::Outcomes;
-use super::parts::NodeParts;
+use super::parts::{LoadError, NodeParts};
 use super::repair::state::Repair;
 use super::repair::{anti_entropy, full, hints, throttle};
 use super::replica::state::Replica;
@@ -46,9 +46,9 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    /// Loads the stored ring, if there is one, and starts the loops.
-    pub(super) fn start(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, adoption::LoadError> {
-        let groups = Self::new(parts, capacity);
+    /// Loads the stored tokens and ring, if there are any, and starts the loops.
+    pub(super) fn start(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, LoadError> {
+        let groups = Self::new(parts, capacity)?;
         rebuild::load_progress(&groups.ring);
         adoption::load(&groups.ring)?;
         metrics::register(&groups.status, &groups.parts.metrics);
@@ -56,7 +56,7 @@ impl Groups {
         Ok(groups)
     }
 
-    fn new(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Self {
+    fn new(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, LoadError> {
         let name = parts.name.clone();
         let zone = parts.zone.clone();
         let local = Arc::clone(&parts.local);
@@ -71,10 +71,10 @@ impl Groups {
             Box::new(move |key| Box::pin(expired::settle_for_gc(Arc::clone(&proposer), key)));
         let gc = Arc::new(Gc::new(&parts, &members, &replica, &repair, &ring, settle_votes));
         let outcomes = Arc::new(Outcomes::new(&parts, &members, &replica, &coordinator));
-        let tokens = Arc::new(TokenState::load(&parts, &members, &replica));
+        let tokens = Arc::new(TokenState::load(&parts, &members, &replica)?);
         let status = Arc::new(StatusState::new(&parts, &replica, &repair, &ring, &watch, &outcomes, &tokens));
         let lease = LeaseStore::new(parts.storage.clone());
-        Self {
+        Ok(Self {
             parts,
             capacity,
             members,
@@ -88,7 +88,7 @@ impl Groups {
             status,
             lease,
             tokens,
-        }
+        })
     }
 
     fn spawn_loops(&self) {

@@ -33,5 +33,6 @@ mod tests;
 
 pub use self::membership::gossip;
 pub(crate) use self::membership::{identity, lineage};
+pub(crate) use self::parts::LoadError;
 pub(crate) use self::replica::claim;
 pub(crate) use self::ring::adoption;

@@ -30,7 +30,7 @@ use super::operation::{
     ListResult, OperationOptions, PutValue, ReadResult, UpdateReceipt, UpdateWrite, WriteReceipt,
 };
 use super::replica::{claim, saved_feed};
-use super::ring::{adoption, bootstrap, change, history, rebalance, recovery};
+use super::ring::{bootstrap, change, history, rebalance, recovery};
 use super::service::NodeService;
 use super::status::{health, view};
 use super::tokens;
@@ -38,7 +38,7 @@ use super::watch::{NoticeStream, WatchError, WatchQuery, watcher};
 use crate::admission::{NodeCapacity, TokenAccount};
 use crate::metrics::Metrics;
 
-pub(crate) use super::parts::NodeParts;
+pub(crate) use super::parts::{LoadError, NodeParts};
 
 /// A running node. Cheap to clone.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ pub(crate) struct Node {
 
 impl Node {
     /// Loads the stored ring, if any, and starts the loops. Transfers share `capacity` with the API's requests.
-    pub(crate) fn start(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, adoption::LoadError> {
+    pub(crate) fn start(parts: NodeParts, capacity: Arc<NodeCapacity>) -> Result<Self, LoadError> {
         Ok(Self { groups: Arc::new(Groups::start(parts, capacity)?) })
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvclient::PutOptions;
 use kvnode::runtime::clock;
+use kvnode::storage::{Storage, StorageConfig};
 
 use super::cluster::{ProcessCluster, WAIT_TIMEOUT, eventually, next_address};
 use super::process::NodeProcess;
@@ -150,4 +151,21 @@ async fn node_restarted_at_new_address_is_not_a_duplicate() {
         cluster.start_node(0);
     }
     cluster.await_ready().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_cannot_read_its_revocations_does_not_start() {
+    let mut cluster = ProcessCluster::start().await;
+    cluster.kill(1);
+    let data = cluster.nodes[1].directory.join("data");
+    let storage = Storage::open(StorageConfig::new(&data)).expect("it opens");
+    storage.put_document_blocking("tokens", "{\"revoked\":".into()).expect("stored");
+    storage.close();
+    drop(storage);
+    DuplicateNode::start_in_place(&cluster, 1, &data).assert_exits_with("the stored tokens are corrupt").await;
+
+    std::fs::rename(&data, cluster.directory().join("corrupt")).expect("moved away, as the error advises");
+    cluster.start_node(1);
+    cluster.await_ready().await;
+    put(&cluster, 1, "after-the-rebuild").await;
 }

@@ -15,6 +15,8 @@ use crate::exit_code::Exit;
 use crate::runner::releases;
 use crate::session::Session;
 
+const NO_TUNNEL: &str = "this step opens no tunnel to the nodes";
+
 /// Brings the state directory's copy up to date, if the nodes respond. A failure is at most a warning.
 pub(crate) async fn refresh_state(session: &Session, target: &Target) {
     if target.check_managed().is_ok()
@@ -29,7 +31,7 @@ pub(crate) async fn refresh_state(session: &Session, target: &Target) {
 pub(crate) async fn refresh_state_without_tunnel(session: &Session, target: &Target) {
     match ClusterHandle::find(session, target) {
         Ok(cluster) if cluster.reachable_topology().is_none() => {
-            if let Ok(store) = TokenStore::of_file(cluster, "") {
+            if let Ok(store) = TokenStore::of_file(cluster, NO_TUNNEL) {
                 store.save_copy(session, &TokenRegistry::default()).await;
             }
         }
@@ -44,7 +46,7 @@ pub(crate) async fn restore_into_rebuilt(
     target: &Target,
     backup: &TokenRegistry,
 ) -> Result<(), CommandError> {
-    let open = || TokenStore::of_file(ClusterHandle::find(session, target)?, "");
+    let open = || TokenStore::of_file(ClusterHandle::find(session, target)?, NO_TUNNEL);
     if open()?.kvctl_token()?.is_some_and(|hash| backup.is_revoked(hash)) {
         session.ui.note("this state directory's admin token was revoked before the backup, so it is replaced");
         let revoke_old = true;

@@ -61,9 +61,9 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let client = bulk::client(session)?;
     let mut head = BackupHeader::new(&cluster, client.cluster_id().await?, &options.prefix, clock::wall_micros());
     head.without_quorum = options.consistency == Consistency::One;
-    if options.prefix.is_empty() {
-        head.tokens = export_tokens(&client).await?;
-    }
+    let tokens = if options.prefix.is_empty() { export_tokens(&client).await? } else { Some(TokenRegistry::default()) };
+    let lacks_tokens = tokens.is_none();
+    head.tokens = tokens.unwrap_or_default();
     let name = name::for_new_backup(&head, options.compress, !recipients.is_empty());
     let mut target = open_destination(session, options, &head, &name).await?;
 
@@ -87,6 +87,12 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let location_suffix = location.as_ref().map(|location| format!(": {location}")).unwrap_or_default();
     task.done(&format!("{} in {seconds:.1} s{location_suffix}", pluralize(checksum.keys, "key")));
 
+    if lacks_tokens {
+        session.ui.warn(
+            "warning: this backup has no tokens, because /v1/kv-tokens is not served; finish the upgrade from release \
+             0.8.0, or let the load balancer forward that path",
+        );
+    }
     if head.without_quorum {
         session.ui.warn("warning: this backup was read without a quorum; it may miss keys and hold stale values");
     } else if options.prefix.is_empty() {
@@ -104,13 +110,12 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     Ok(Some(WrittenBackup { file, keys: checksum.keys, sha256: checksum.sha256, deleted }))
 }
 
-/// Returns the tokens that the cluster keeps. Release 0.8.0 has none, and a token with a prefix fails at the first page.
-async fn export_tokens(client: &Client) -> Result<TokenRegistry, CommandError> {
+/// Returns the tokens that the cluster keeps, or `None` if the endpoint does not serve them. The keys are then still
+/// worth a backup. A token with a prefix is refused here too, and fails at the first page.
+async fn export_tokens(client: &Client) -> Result<Option<TokenRegistry>, CommandError> {
     match client.export_tokens().await {
-        Err(error) if error.problem().is_some_and(|problem| matches!(problem.status, 403 | 404)) => {
-            Ok(TokenRegistry::default())
-        }
-        result => Ok(result?),
+        Err(error) if error.problem().is_some_and(|problem| matches!(problem.status, 403 | 404)) => Ok(None),
+        result => Ok(Some(result?)),
     }
 }
 

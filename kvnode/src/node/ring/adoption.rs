@@ -11,7 +11,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::id::{ClusterId, NodeId};
 use protocol::membership::member::State;
-use protocol::ring::DecodeError;
 use protocol::ring::epoch::{EpochKind, RingEpoch};
 
 use super::state::RingState;
@@ -20,6 +19,7 @@ use crate::node::membership::gossip::MemberRecord;
 use crate::node::membership::members::Absence;
 use crate::node::membership::neighbours;
 use crate::node::operation::MemberState;
+use crate::node::parts::LoadError;
 use crate::peer::client::PeerAddress;
 use crate::peer::{PeerReply, PeerRequest, TrafficClass};
 use crate::runtime::clock;
@@ -31,16 +31,6 @@ const EPOCH_DOCUMENT: &str = "ring-epoch";
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The refresh interval without gossip events. Connections can change without a membership change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A failure to load the stored ring, which indicates a faulty store. Nothing was changed.
-#[derive(Debug, thiserror::Error)]
-pub enum LoadError {
-    #[error("cannot read the ring from the store")]
-    Store(#[source] crate::storage::ReadError),
-    /// The stored bytes are not a valid epoch.
-    #[error("the stored ring is corrupt")]
-    Damaged(#[source] DecodeError),
-}
 
 /// The reason that an epoch was not adopted. The current epoch stays in use.
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +59,7 @@ pub(crate) fn stored_cluster(storage: &Storage) -> Result<Option<ClusterId>, Loa
 /// Reads the last adopted epoch from the store.
 fn read_stored_epoch(storage: &Storage) -> Result<Option<RingEpoch>, LoadError> {
     let bytes = storage.document(EPOCH_DOCUMENT).map_err(LoadError::Store)?;
-    bytes.map(|bytes| RingEpoch::from_bytes(&bytes).map_err(LoadError::Damaged)).transpose()
+    bytes.map(|bytes| RingEpoch::from_bytes(&bytes).map_err(LoadError::CorruptRing)).transpose()
 }
 
 /// Persists an epoch, then installs it. Epochs that are not newer are ignored.

@@ -103,15 +103,10 @@ async fn execute_in_turn(
     Ok(TokenChangeDocument { effects: decision.effects, registry: state.registry(), nodes })
 }
 
-/// Sorts the nodes of the ring, and those that wait to join it, by whether they have stored the current tokens.
+/// Sorts the nodes by whether they have stored the current tokens.
 fn describe_nodes<'a>(state: &TokenState, peers: impl Iterator<Item = &'a NodeId>, is_stored: bool) -> TokenNodes {
     let current: BTreeSet<NodeId> = peers.copied().chain(is_stored.then_some(state.members.id)).collect();
-    let members = state.members.gossip.members();
-    let present = members.iter().filter(|record| record.state.is_present() || record.member.id == state.members.id);
-    let mut all: BTreeSet<_> = present.map(|record| (record.member.name.to_string(), record.member.id)).collect();
-    if let Some(ring) = state.replica.ring() {
-        all.extend(ring.nodes().iter().map(|node| (node.name.to_string(), node.id)));
-    }
+    let all: BTreeSet<_> = exchange::known_nodes(state).into_iter().map(|(id, name)| (name, id)).collect();
 
     let has_quorum = !current.is_empty() && state.replica.has_quorums_among(|node| current.contains(&node));
     let mut nodes = TokenNodes { has_quorum, ..TokenNodes::default() };

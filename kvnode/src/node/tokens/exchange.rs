@@ -79,18 +79,21 @@ pub(in crate::node) async fn catch_up(state: &TokenState) {
     compare_and_persist(state, &connected_peers(state), Comparison::Fingerprint).await;
 }
 
+/// Returns the names of this node, of the ring's nodes, and of those that wait to join it.
+pub(super) fn known_nodes(state: &TokenState) -> BTreeMap<NodeId, String> {
+    let members = state.members.gossip.members();
+    let present = members.iter().filter(|record| record.state.is_present() || record.member.id == state.members.id);
+    let mut nodes: BTreeMap<_, _> = present.map(|record| (record.member.id, record.member.name.to_string())).collect();
+    if let Some(ring) = state.replica.ring() {
+        nodes.extend(ring.nodes().iter().map(|node| (node.id, node.name.to_string())));
+    }
+    nodes
+}
+
 /// Returns the peers that are connected and keep a registry, sorted by id.
 pub(super) fn connected_peers(state: &TokenState) -> Vec<NodeId> {
-    let members = state.members.gossip.members();
-    let peers = members.iter().filter(|record| record.state.is_present()).map(|record| record.member.id);
-    let ring = state.replica.ring();
-    let mut peers: Vec<NodeId> = peers.chain(ring.iter().flat_map(|ring| ring.nodes()).map(|node| node.id)).collect();
-    peers.retain(|peer| {
-        *peer != state.members.id && state.peers.is_connected(*peer) && !state.peers.lacks_tokens(*peer)
-    });
-    peers.sort_unstable();
-    peers.dedup();
-    peers
+    let keeps_registry = |peer: &NodeId| state.peers.is_connected(*peer) && !state.peers.lacks_tokens(*peer);
+    known_nodes(state).into_keys().filter(|peer| *peer != state.members.id).filter(keeps_registry).collect()
 }
 
 /// Returns the peers that have stored all that this node knew, each with its uses, and whether this node has stored

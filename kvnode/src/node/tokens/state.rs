@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::node::membership::members::Members;
-use crate::node::parts::NodeParts;
+use crate::node::parts::{LoadError, NodeParts};
 use crate::node::replica::state::Replica;
 use crate::peer::client::PeerPool;
 use crate::runtime::clock;
@@ -59,14 +59,16 @@ pub(in crate::node) struct TokenState {
 }
 
 impl TokenState {
-    pub(in crate::node) fn load(parts: &NodeParts, members: &Arc<Members>, replica: &Arc<Replica>) -> Self {
-        let stored = parts.storage.document(DOCUMENT).ok().flatten().map(|json| serde_json::from_slice(&json));
-        let registry = stored.transpose().unwrap_or_else(|error| {
-            tracing::error!(%error, "cannot read the stored tokens; this node gets them from its peers");
-            None
-        });
+    pub(in crate::node) fn load(
+        parts: &NodeParts,
+        members: &Arc<Members>,
+        replica: &Arc<Replica>,
+    ) -> Result<Self, LoadError> {
+        let stored = parts.storage.document(DOCUMENT).map_err(LoadError::Store)?;
+        let registry =
+            stored.map(|json| serde_json::from_slice(&json)).transpose().map_err(LoadError::CorruptTokens)?;
         let copy = RegistryCopy::new(registry.unwrap_or_default());
-        Self {
+        Ok(Self {
             members: Arc::clone(members),
             replica: Arc::clone(replica),
             peers: parts.peers.clone(),
@@ -77,7 +79,7 @@ impl TokenState {
             sources: Mutex::new(Sources { file: Vec::new(), copy }),
             last_uses: Mutex::default(),
             turn: Mutex::default(),
-        }
+        })
     }
 
     pub(super) fn copy(&self) -> Arc<RegistryCopy> {

@@ -74,13 +74,19 @@ impl Life {
         }
         let file = self.local.dir().join("tokens");
         self.old_files.push(fs::read(&file).expect("readable"));
+        // A restore forms another cluster, whose backups need a directory of their own.
+        let backups = format!("saved-{}/", self.old_files.len());
         if restores {
-            self.local.succeeds("backup saved/");
+            self.local.succeeds(&format!("backup {backups}"));
             delete_stores(&self.local);
         }
         let old = &self.old_files[self.random.random_range(0..self.old_files.len())];
         certificates::write_private(&file, old).expect("written");
-        self.local.succeeds(if restores { "cluster up --restore-from saved/" } else { "cluster up" });
+        self.local.succeeds(&if restores {
+            format!("cluster up --restore-from {backups}")
+        } else {
+            "cluster up".into()
+        });
     }
 
     fn wrong_reads(&self) -> Vec<String> {
