@@ -3,11 +3,13 @@
 //! Queries with the same token and subject share one task. Its watch only signals: after each event the task reads the
 //! subject from a quorum, once for all of them. It also reads on a timer, because the end of a session changes no
 //! watched key, and because a holder that is cut off must get an error instead of silence.
+//!
+//! A query that comes with an old index gets the task's latest read too, unless that may be out of date.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvclient::{Client, Event};
 use kvnode_api::key_text;
@@ -30,8 +32,21 @@ const LONG_POLL: Duration = Duration::from_secs(30);
 const LINGER: Duration = Duration::from_secs(5);
 
 type ReadResult = Result<Arc<Snapshot>, Failure>;
-/// The latest read of a watch, or `None` before its first.
-type Reads = watch::Sender<Option<ReadResult>>;
+type Reads = watch::Receiver<Option<SharedRead>>;
+
+#[derive(Clone)]
+struct SharedRead {
+    began: Instant,
+    result: ReadResult,
+}
+
+struct Watch {
+    /// The latest read, or `None` before the first. The receivers are the queries.
+    reads: watch::Sender<Option<SharedRead>>,
+    /// The time of the last event, or of the last write through this proxy, whose event may still be on its way.
+    changed_at: Mutex<Instant>,
+    read_now: Notify,
+}
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct WatchId {
@@ -42,12 +57,26 @@ struct WatchId {
 pub(crate) struct BlockingQueries {
     engine: Arc<Engine<Client>>,
     tasks: Tasks,
-    watches: Mutex<HashMap<WatchId, Reads>>,
+    watches: Mutex<HashMap<WatchId, Arc<Watch>>>,
+    /// The subjects that a query is reading by itself.
+    own_reads: Mutex<HashSet<WatchId>>,
+}
+
+/// Keeps an entry in [`BlockingQueries::own_reads`] until it is dropped.
+struct OwnRead<'a> {
+    queries: &'a BlockingQueries,
+    id: &'a WatchId,
+}
+
+impl Drop for OwnRead<'_> {
+    fn drop(&mut self) {
+        self.queries.own_reads.lock().remove(self.id);
+    }
 }
 
 impl BlockingQueries {
     pub(crate) fn new(engine: Arc<Engine<Client>>, tasks: Tasks) -> Arc<Self> {
-        Arc::new(Self { engine, tasks, watches: Mutex::default() })
+        Arc::new(Self { engine, tasks, watches: Mutex::default(), own_reads: Mutex::default() })
     }
 
     /// Responds once the subject's index is above `known`, or after `wait`, or when the proxy stops. It does not wait
@@ -63,38 +92,51 @@ impl BlockingQueries {
             return self.read(&caller.client, subject).await;
         }
 
-        // A watch that is at the client's index reports the next change, which saves each query its first read.
         let deadline = clock::monotonic_now() + wait;
         let id = WatchId { token: caller.token, subject: subject.clone() };
-        let is_at_known = |reads: &Reads| matches!(&*reads.borrow(), Some(Ok(latest)) if latest.index == known);
-        if !self.watches.lock().get(&id).is_some_and(is_at_known) {
+        if let Some(_own_read) = self.begin_own_read(&id) {
             let snapshot = self.read(&caller.client, subject).await?;
             if snapshot.index > known {
                 return Ok(snapshot);
             }
         }
 
-        let reads = self.subscribe(id, &caller.client)?;
+        let (watch, mut reads) = self.subscribe(id, &caller.client)?;
+        let response = async {
+            match clock::until(deadline, watch.read_above(&mut reads, known)).await {
+                Some(result) => result,
+                None => watch.read_above(&mut reads, 0).await,
+            }
+        };
         tokio::select! {
-            Some(result) = next_change(reads, known) => return result,
-            () = clock::sleep_until(deadline) => {}
-            () = self.tasks.stopping() => {}
+            result = response => result,
+            () = self.tasks.stopping() => self.read(&caller.client, subject).await,
         }
-        self.read(&caller.client, subject).await
+    }
+
+    /// A query reads by itself first, so that a refusal or an old index needs no watch. Returns `None` if a watch works
+    /// already, or if another query is reading: many that come at once must share their reads too.
+    fn begin_own_read<'a>(&'a self, id: &'a WatchId) -> Option<OwnRead<'a>> {
+        let is_working = |watch: &Arc<Watch>| watch.reads.borrow().as_ref().is_some_and(|read| read.result.is_ok());
+        let is_alone = !self.watches.lock().get(id).is_some_and(is_working) && self.own_reads.lock().insert(id.clone());
+        is_alone.then(|| OwnRead { queries: self, id })
+    }
+
+    /// Keeps later queries of the matching subjects from getting a read that lacks a write of this proxy.
+    pub(crate) fn note_change(&self, is_affected: impl Fn(&Subject) -> bool) {
+        for (_, watch) in self.watches.lock().iter().filter(|(id, _)| is_affected(&id.subject)) {
+            *watch.changed_at.lock() = clock::monotonic_now();
+        }
     }
 
     async fn read(&self, client: &Client, subject: &Subject) -> ReadResult {
         with_deadline(self.engine.read(client, subject)).await.map(Arc::new)
     }
 
-    fn subscribe(
-        self: &Arc<Self>,
-        id: WatchId,
-        client: &Client,
-    ) -> Result<watch::Receiver<Option<ReadResult>>, Failure> {
+    fn subscribe(self: &Arc<Self>, id: WatchId, client: &Client) -> Result<(Arc<Watch>, Reads), Failure> {
         let mut watches = self.watches.lock();
-        if let Some(reads) = watches.get(&id) {
-            return Ok(reads.subscribe());
+        if let Some(watch) = watches.get(&id) {
+            return Ok((Arc::clone(watch), watch.reads.subscribe()));
         }
         if watches.len() >= MAX_WATCHES {
             return Err(Failure::Busy(format!(
@@ -103,21 +145,21 @@ impl BlockingQueries {
         }
 
         let (reads, receiver) = watch::channel(None);
-        watches.insert(id.clone(), reads.clone());
-        self.tasks.spawn("consul-watch", Arc::clone(self).run_watch(id, client.clone(), reads));
-        Ok(receiver)
+        let watch = Arc::new(Watch { reads, changed_at: Mutex::new(clock::monotonic_now()), read_now: Notify::new() });
+        watches.insert(id.clone(), Arc::clone(&watch));
+        self.tasks.spawn("consul-watch", Arc::clone(self).run_watch(id, client.clone(), Arc::clone(&watch)));
+        Ok((watch, receiver))
     }
 
-    async fn run_watch(self: Arc<Self>, id: WatchId, client: Client, reads: Reads) {
-        let changed = Notify::new();
+    async fn run_watch(self: Arc<Self>, id: WatchId, client: Client, watch: Arc<Watch>) {
         tokio::select! {
-            never = self.signal_changes(&client, &id.subject, &changed) => match never {},
-            never = self.publish_reads(&client, &id.subject, &changed, &reads) => match never {},
-            () = self.remove_when_unused(&id, &reads) => {}
+            never = self.signal_changes(&client, &id.subject, &watch) => match never {},
+            never = self.publish_reads(&client, &id.subject, &watch) => match never {},
+            () = self.remove_when_unused(&id, &watch) => {}
         }
     }
 
-    async fn signal_changes(&self, client: &Client, subject: &Subject, changed: &Notify) -> Infallible {
+    async fn signal_changes(&self, client: &Client, subject: &Subject, watch: &Watch) -> Infallible {
         // The watch connects after the query's first read. With the present values it ends its start with an event,
         // and the read after that event covers the gap.
         let mut watching = match subject {
@@ -130,37 +172,40 @@ impl BlockingQueries {
         loop {
             match watching.next_event().await {
                 Ok(Event::Put(item) | Event::Delete(item)) if is_session(&item.key) => {}
-                Ok(_) => changed.notify_one(),
+                Ok(_) => watch.signal_change(),
                 // The read reports the failure if it has one too. Otherwise this polls until a node accepts the watch.
                 Err(_) => {
-                    changed.notify_one();
+                    watch.signal_change();
                     clock::sleep(SHORT_POLL).await;
                 }
             }
         }
     }
 
-    async fn publish_reads(&self, client: &Client, subject: &Subject, changed: &Notify, reads: &Reads) -> Infallible {
+    async fn publish_reads(&self, client: &Client, subject: &Subject, watch: &Watch) -> Infallible {
         let mut interval = SHORT_POLL;
         loop {
-            clock::until(clock::monotonic_now() + interval, changed.notified()).await;
+            clock::until(clock::monotonic_now() + interval, watch.read_now.notified()).await;
 
+            let began = clock::monotonic_now();
             let result = self.read(client, subject).await;
-            let has_no_holder =
-                |snapshot: &Arc<Snapshot>| snapshot.keys.iter().all(|key| key.state.session().is_none());
-            interval = if result.as_ref().is_ok_and(has_no_holder) { LONG_POLL } else { SHORT_POLL };
-            reads.send_replace(Some(result));
+            interval = match &result {
+                Ok(snapshot) if snapshot.is_overtaken => Duration::ZERO,
+                Ok(snapshot) if snapshot.keys.iter().all(|key| key.state.session().is_none()) => LONG_POLL,
+                _ => SHORT_POLL,
+            };
+            watch.reads.send_replace(Some(SharedRead { began, result }));
         }
     }
 
-    async fn remove_when_unused(&self, id: &WatchId, reads: &Reads) {
+    async fn remove_when_unused(&self, id: &WatchId, watch: &Watch) {
         loop {
-            reads.closed().await;
+            watch.reads.closed().await;
             clock::sleep(LINGER).await;
 
             // Queries subscribe under this lock, so none can join a watch that is ending.
             let mut watches = self.watches.lock();
-            if reads.is_closed() {
+            if watch.reads.is_closed() {
                 watches.remove(id);
                 return;
             }
@@ -168,15 +213,33 @@ impl BlockingQueries {
     }
 }
 
-/// Waits for a read with an index above `known`, or for the next failed one. Returns `None` if the watch ends.
-async fn next_change(mut reads: watch::Receiver<Option<ReadResult>>, known: u64) -> Option<ReadResult> {
-    // A change may have been published since the query's own read. A failure from before the query does not count.
-    let mut latest = reads.borrow_and_update().clone().filter(Result::is_ok);
-    loop {
-        if let Some(result) = latest.filter(|result| !result.as_ref().is_ok_and(|snapshot| snapshot.index <= known)) {
-            return Some(result);
+impl Watch {
+    fn signal_change(&self) {
+        *self.changed_at.lock() = clock::monotonic_now();
+        self.read_now.notify_one();
+    }
+
+    /// Waits for an up-to-date read with an index above `known`, or for the next failed one.
+    async fn read_above(&self, reads: &mut Reads, known: u64) -> ReadResult {
+        let asked_at = clock::monotonic_now();
+        let changed_at = *self.changed_at.lock();
+        let is_up_to_date = |began: Instant| changed_at < began && asked_at < began + SHORT_POLL;
+
+        let mut is_new = false;
+        loop {
+            let latest = reads.borrow_and_update().clone();
+            match latest {
+                Some(SharedRead { result: Ok(snapshot), began }) if snapshot.index > known => {
+                    if is_up_to_date(began) {
+                        return Ok(snapshot);
+                    }
+                    self.read_now.notify_one();
+                }
+                // A failure from before the query does not count.
+                Some(SharedRead { result: Err(failure), .. }) if is_new => return Err(failure),
+                _ => {}
+            }
+            is_new = reads.changed().await.is_ok();
         }
-        reads.changed().await.ok()?;
-        latest = reads.borrow_and_update().clone();
     }
 }

@@ -3,6 +3,7 @@
 //! No client exists without a request's token, so the proxy can do nothing that the caller cannot.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,19 +11,34 @@ use kvclient::{Changed, Client, Config, Form, ListQuery, Options, Precondition, 
 use kvnode_api::limits::MAX_LIST_KEYS;
 use kvnode_api::types::ListItem;
 use kvnode_api::{key_text, media};
+use kvnode_runtime::clock;
 use lru::LruCache;
 use parking_lot::Mutex;
 
-use crate::failure::Failure;
+use crate::failure::{Denial, Failure, Outage};
 use crate::indexes::Fingerprint;
-use crate::limits::{CALL_TIMEOUT, MAX_TOKENS};
-use crate::store::{Change, Entry, Page, Store, WriteFailure};
+use crate::limits::{CALL_TIMEOUT, MAX_TOKENS, OPERATION_TIMEOUT};
+use crate::store::{Change, Entry, Page, Position, Store, WriteFailure};
 
 /// The maker of a request.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) token: Fingerprint,
     pub(crate) client: Client,
+}
+
+impl Caller {
+    /// Blames the token's rate for a request that ran out of time while calls were waiting for that rate.
+    pub(crate) fn explain(&self, failure: Failure) -> Failure {
+        let is_limited =
+            || self.client.last_rate_limited().is_some_and(|at| clock::monotonic_now() < at + OPERATION_TIMEOUT);
+        match failure {
+            Failure::Unavailable(_) | Failure::Outage(Outage::Unreachable, _) if is_limited() => {
+                Failure::RateLimited(format!("the token has exceeded its rate limit: {failure}"))
+            }
+            other => other,
+        }
+    }
 }
 
 pub(crate) struct Callers {
@@ -41,7 +57,7 @@ impl Callers {
     pub(crate) fn find(&self, token: &str) -> Result<Caller, Failure> {
         let connect = || {
             let config = Config { token: Some(token.to_owned()), ..self.config.clone() };
-            let client = Client::new(&config).map_err(|error| Failure::Denied(error.to_string()))?;
+            let client = Client::new(&config).map_err(|error| Failure::Denied(Denial::Token, error.to_string()))?;
             Ok::<_, Failure>(client.following_ca_file(&self.ca_file).balanced().listing_history(false))
         };
 
@@ -64,12 +80,13 @@ impl Store for Client {
         }))
     }
 
-    async fn list(&self, prefix: &[u8], with_values: bool, cursor: Option<String>) -> Result<Page, Failure> {
+    async fn list(&self, prefix: &[u8], with_values: bool, position: Position) -> Result<Page, Failure> {
         let query = ListQuery {
             prefix: prefix.to_vec(),
             limit: Some(MAX_LIST_KEYS),
             form: Some(if with_values { Form::Records } else { Form::Details }),
-            cursor,
+            start: position.start,
+            cursor: position.cursor,
             ..ListQuery::default()
         };
         let page = Client::list(self, &query).await.map_err(|error| to_failure(&error))?;
@@ -79,12 +96,17 @@ impl Store for Client {
         Ok(Page { entries: entries.ok_or_else(malformed)?, next: page.next })
     }
 
-    async fn write(&self, key: &[u8], precondition: &Precondition, change: Change) -> Result<bool, WriteFailure> {
-        let is_done = |changed| matches!(changed, Changed::Done(_));
+    async fn write(
+        &self,
+        key: &[u8],
+        precondition: &Precondition,
+        change: Change,
+    ) -> Result<Option<String>, WriteFailure> {
+        let new_etag = |changed| if let Changed::Done(receipt) = changed { Some(receipt.etag) } else { None };
         let result = match change {
             Change::Put { value, content_type, ttl } => {
                 let put = PutOptions { content_type: Some(content_type), ttl, ..PutOptions::default() };
-                self.compare_and_set(key, precondition, Some(value), &put).await.map(is_done)
+                self.compare_and_set(key, precondition, Some(value), &put).await.map(new_etag)
             }
             Change::Rewrite(entry) => {
                 // The client cannot send a Content-Encoding, but nodes accept it in the form in which they store it.
@@ -94,23 +116,27 @@ impl Store for Client {
                     stored_type.map_err(|reason| WriteFailure::NotApplied(Failure::Unavailable(reason)))?;
                 let put =
                     PutOptions { content_type: stored_type.as_deref().map(str::to_owned), ..PutOptions::default() };
-                self.put_keeping_ttl(key, entry.value, &put, Some(precondition)).await.map(is_done)
+                self.put_keeping_ttl(key, entry.value, &put, Some(precondition)).await.map(new_etag)
             }
             Change::Renew(ttl) => {
                 let etag = if let Precondition::Is(etag) = precondition { Some(etag.as_str()) } else { None };
                 let renewed = self.renew_with_retries(key, ttl, etag, Options::default()).await;
-                renewed.map(|renewed| matches!(renewed, Renewed::Done { .. }))
+                renewed.map(|renewed| if let Renewed::Done { etag } = renewed { Some(etag) } else { None })
             }
-            Change::Delete => self.compare_and_set(key, precondition, None, &PutOptions::default()).await.map(is_done),
+            Change::Delete => self.compare_and_set(key, precondition, None, &PutOptions::default()).await.map(new_etag),
         };
 
         result.map_err(|error| match error {
             WriteError::NotApplied(error) => WriteFailure::NotApplied(to_failure(&error)),
             WriteError::Unknown(cause) => {
-                WriteFailure::Unknown(Failure::Unavailable(format!("the write may still be applied: {cause}")))
+                WriteFailure::Unknown(unavailable(&cause, format!("the write may still be applied: {cause}")))
             }
             other => WriteFailure::Unknown(Failure::Unavailable(other.to_string())),
         })
+    }
+
+    async fn pause(&self, duration: Duration) {
+        clock::sleep(duration).await;
     }
 }
 
@@ -126,9 +152,24 @@ fn decode_item(item: ListItem) -> Option<Entry> {
 }
 
 fn to_failure(error: &kvclient::Error) -> Failure {
-    match error.problem() {
-        Some(problem) if matches!(problem.status, 401 | 403) => Failure::Denied(problem.detail.clone()),
-        Some(problem) if problem.status == 413 => Failure::TooLarge(problem.detail.clone()),
-        _ => Failure::Unavailable(error.to_string()),
+    match error.problem().map(|problem| (problem.status, problem.detail.clone())) {
+        Some((401, detail)) => Failure::Denied(Denial::Token, detail),
+        Some((403, detail)) => Failure::Denied(Denial::Key, detail),
+        Some((413, detail)) => Failure::TooLarge(format!("the value is too large: {detail}")),
+        _ => unavailable(error, error.to_string()),
+    }
+}
+
+/// Classifies an error that a later request may not meet.
+fn unavailable(error: &kvclient::Error, message: String) -> Failure {
+    let kind = error.problem().and_then(|problem| problem.kind.rsplit(':').next());
+    match (error, kind) {
+        _ if error.is_untrusted() => Failure::Outage(Outage::Untrusted, message),
+        (kvclient::Error::Unreachable { .. } | kvclient::Error::NoAnswer { .. }, _) => {
+            Failure::Outage(Outage::Unreachable, message)
+        }
+        (_, Some("quorum-unavailable" | "unconfirmed" | "deadline")) => Failure::Outage(Outage::NoQuorum, message),
+        (_, Some("rate-limited")) => Failure::RateLimited(message),
+        _ => Failure::Unavailable(message),
     }
 }

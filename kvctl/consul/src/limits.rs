@@ -23,6 +23,10 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node's default limit for a value.
 pub(crate) const MAX_VALUE_BYTES: usize = 1 << 20;
+/// A value in base64, and room for the rest of a transaction.
+pub(crate) const MAX_TRANSACTION_BYTES: usize = MAX_VALUE_BYTES * 3 / 2;
+/// As in Consul.
+pub(crate) const MAX_TRANSACTION_STEPS: usize = 64;
 /// A session's name is read with every key that it holds.
 pub(crate) const MAX_SESSION_NAME_BYTES: usize = 1024;
 
@@ -40,8 +44,10 @@ pub(crate) const MAX_WATCHES: usize = 1024;
 pub(crate) const MAX_TOKENS: NonZeroUsize = NonZeroUsize::new(256).unwrap();
 /// About 15 MB. A key that is forgotten gets a new index, which wakes its queries and fails one `cas`.
 pub(crate) const MAX_INDEXES: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
-/// More than one listing can name. The lock delay of a session that is forgotten starts again.
+/// The lock delay of a session that is forgotten starts again.
 pub(crate) const MAX_ENDED_SESSIONS: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
+/// A key that is forgotten is removed after the next listing that meets it.
+pub(crate) const MAX_KEYS_TO_SWEEP: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 /// These must never be forgotten, so further writes are refused instead.
 pub(crate) const MAX_UNSETTLED_WRITES: usize = 1024;
 /// Further unsupported routes are not logged.

@@ -1,15 +1,23 @@
 //! Stores Consul's flags and locks as parameters of a value's Content-Type.
 //!
-//! The key and the value stay the native ones, and one conditional write changes a value and its lock together.
+//! The key and the value stay the native ones, and one conditional write changes a value and its lock together. A
+//! native write drops these parameters, so a [`ClaimRecord`] beside the sessions repeats the lock.
 
 use std::fmt::Write as _;
 use std::str::FromStr;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
 use protocol::record::Value;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use crate::session::{Behavior, MAX_LOCK_DELAY_MILLIS, SessionId};
 
 pub(crate) const OCTET_STREAM: &str = "application/octet-stream";
+pub(crate) const CLAIM_RECORD_TYPE: &str = "application/vnd.kvstore.consul-claim+json";
+const CLAIMS: &str = "claims/";
 
 /// The prefix of the keys that store sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,17 +57,45 @@ impl SessionPrefix {
         format!("{}{id}", self.0).into_bytes()
     }
 
+    /// Returns the key of a key's [`ClaimRecord`]. It has a hash, because the key itself may be too long.
+    pub(crate) fn claim_key_of(&self, key: &[u8]) -> Vec<u8> {
+        format!("{}{CLAIMS}{}", self.0, URL_SAFE_NO_PAD.encode(Sha256::digest(key))).into_bytes()
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0
+    }
+
     pub(crate) fn covers(&self, key: &[u8]) -> bool {
         key.starts_with(self.0.as_bytes())
     }
 }
 
 /// A session's hold on a key. It repeats the settings that matter after the session's own key has expired.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Claim {
     pub(crate) session: SessionId,
     pub(crate) behavior: Behavior,
     pub(crate) delay_millis: u32,
+}
+
+/// The copy of a key's claim that native writes of the key do not reach.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClaimRecord {
+    #[serde(flatten)]
+    pub(crate) claim: Claim,
+    /// Random for each `acquire`, so that cleaning up after one request never removes the record of a later one.
+    pub(crate) nonce: u64,
+}
+
+impl ClaimRecord {
+    pub(crate) fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).expect("invariant: strings and numbers serialize").into()
+    }
+
+    pub(crate) fn decode(value: &[u8]) -> Option<Self> {
+        serde_json::from_slice(value).ok().filter(|record: &Self| record.claim.delay_millis <= MAX_LOCK_DELAY_MILLIS)
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

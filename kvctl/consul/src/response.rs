@@ -12,17 +12,20 @@ use http_body_util::Full;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::engine::{Snapshot, Subject, VisibleKey};
+use crate::engine::{Detail, Outcome, Snapshot, Subject, VisibleKey};
 use crate::failure::Failure;
 use crate::metadata::OCTET_STREAM;
-use crate::request::{DATACENTER, Format, Query};
+use crate::request::Query;
+use crate::rules::{PutAction, Write};
 use crate::session::{SessionId, SessionSettings};
+use crate::transaction::Step;
 
 pub(crate) type Response = http::Response<Full<Bytes>>;
 
 const NODE_NAME: &str = "kvstore";
 /// The index of a response that no query can wait on. Some clients refuse 0.
 const FIXED_INDEX: u64 = 1;
+const JSON: &str = "application/json";
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
 #[derive(Serialize)]
@@ -54,27 +57,59 @@ impl<'a> KeyDocument<'a> {
 }
 
 pub(crate) fn read(query: &Query, snapshot: &Snapshot) -> Response {
-    let (Subject::Key(name) | Subject::Prefix { prefix: name, .. }) = &query.subject;
-    let response = match (&query.format, snapshot.keys.as_slice()) {
-        // Consul lists the keys of an empty store as an empty array.
-        (Format::Keys { .. }, []) if name.is_empty() => json(&json!([])),
-        (_, []) => build(StatusCode::NOT_FOUND, PLAIN_TEXT, Bytes::new()),
-        (Format::Raw, [key, ..]) => build(StatusCode::OK, OCTET_STREAM, key.state.value.clone()),
-        (Format::Entries, keys) => json(&keys.iter().map(KeyDocument::of).collect::<Vec<_>>()),
-        (Format::Keys { separator }, keys) => {
-            let shorten = |key| String::from_utf8_lossy(cut_after(separator.as_bytes(), key, name.len()));
-            let mut names: Vec<_> = keys.iter().map(|key| shorten(&key.key)).collect();
-            names.dedup();
-            json(&names)
-        }
+    // Consul lists the keys of an empty store as an empty array.
+    let is_root =
+        matches!(&query.subject, Subject::Prefix { prefix, detail: Detail::Names { .. } } if prefix.is_empty());
+    let response = match snapshot.keys.as_slice() {
+        [] if !is_root => build(StatusCode::NOT_FOUND, PLAIN_TEXT, Bytes::new()),
+        [key] if query.is_raw => build(StatusCode::OK, OCTET_STREAM, key.state.value.clone()),
+        keys => build(StatusCode::OK, JSON, snapshot.json.get_or_init(|| encode_keys(&query.subject, keys)).clone()),
     };
     with_index(response, snapshot.index)
 }
 
-/// Cuts a key after the first separator that begins at `start` or later.
-fn cut_after<'a>(separator: &[u8], key: &'a [u8], start: usize) -> &'a [u8] {
-    let position = (start..key.len()).find(|position| !separator.is_empty() && key[*position..].starts_with(separator));
-    position.map_or(key, |position| &key[..position + separator.len()])
+fn encode_keys(subject: &Subject, keys: &[VisibleKey]) -> Bytes {
+    let Subject::Prefix { prefix, detail: detail @ Detail::Names { .. } } = subject else {
+        return encode(&keys.iter().map(KeyDocument::of).collect::<Vec<_>>());
+    };
+    let names = keys.iter().map(|key| detail.group_of(prefix, &key.key).unwrap_or(&key.key));
+    let mut names: Vec<_> = names.map(String::from_utf8_lossy).collect();
+    names.dedup();
+    encode(&names)
+}
+
+pub(crate) fn transaction(key: &[u8], steps: &[Step], outcome: Outcome) -> Response {
+    let (status, document) = match outcome {
+        Ok(keys) => {
+            let results: Vec<_> = keys.iter().map(|key| json!({ "KV": KeyDocument::of(key) })).collect();
+            (StatusCode::OK, json!({ "Results": results, "Errors": null }))
+        }
+        Err(refusal) => {
+            let unmet = || format!("key {:?} {}", String::from_utf8_lossy(key), unmet_condition(&steps[refusal.step]));
+            let what = refusal.failure.map_or_else(unmet, |failure| failure.to_string());
+            (StatusCode::CONFLICT, json!({ "Results": null, "Errors": [{ "OpIndex": refusal.step, "What": what }] }))
+        }
+    };
+    with_index(build(status, JSON, encode(&document)), FIXED_INDEX)
+}
+
+fn unmet_condition(step: &Step) -> &'static str {
+    match step {
+        Step::Write(Write::Put { action: PutAction::Acquire(_), .. }) => "is already held, or is in its lock delay",
+        Step::Write(Write::Put { action: PutAction::Release(_), .. }) | Step::CheckSession(_) => {
+            "is not held by this session"
+        }
+        Step::Write(_) | Step::CheckIndex(_) => "has changed: the index is stale",
+        Step::Get | Step::GetOrEmpty => "doesn't exist",
+        Step::CheckAbsent => "exists",
+    }
+}
+
+pub(crate) fn redirect(location: &str) -> Response {
+    let mut response =
+        build(StatusCode::MOVED_PERMANENTLY, PLAIN_TEXT, "the path has an empty segment, . or ..".into());
+    response.headers_mut().extend(HeaderValue::from_str(location).map(|location| (header::LOCATION, location)));
+    response
 }
 
 /// Lists the session, or nothing if it has ended.
@@ -104,13 +139,13 @@ pub(crate) fn session_not_found(id: SessionId) -> Response {
     build(StatusCode::NOT_FOUND, PLAIN_TEXT, format!("Session id '{id}' not found").into())
 }
 
-/// The cluster has no leader, but clients wait until this names one.
-pub(crate) fn leader() -> Response {
-    json(&"127.0.0.1:8300")
+/// The cluster has no leader, but clients and probes wait until this names one.
+pub(crate) fn leader(is_outage: bool) -> Response {
+    json(&if is_outage { "" } else { "127.0.0.1:8300" })
 }
 
-pub(crate) fn agent() -> Response {
-    json(&json!({ "Config": { "NodeName": NODE_NAME, "Datacenter": DATACENTER } }))
+pub(crate) fn agent(datacenter: &str) -> Response {
+    json(&json!({ "Config": { "NodeName": NODE_NAME, "Datacenter": datacenter } }))
 }
 
 pub(crate) fn failure(failure: &Failure) -> Response {
@@ -118,8 +153,11 @@ pub(crate) fn failure(failure: &Failure) -> Response {
 }
 
 pub(crate) fn json(body: &impl Serialize) -> Response {
-    let body = serde_json::to_vec(body).expect("invariant: responses serialize");
-    build(StatusCode::OK, "application/json", body.into())
+    build(StatusCode::OK, JSON, encode(body))
+}
+
+fn encode(body: &impl Serialize) -> Bytes {
+    serde_json::to_vec(body).expect("invariant: responses serialize").into()
 }
 
 fn build(status: StatusCode, content_type: &'static str, body: Bytes) -> Response {

@@ -39,6 +39,12 @@ pub fn with_flags(flags: u64) -> String {
     Metadata { flags, ..Metadata::default() }.encode_unlocked()
 }
 
+/// Whether a value is the record of a claim, which has no meaning without its key's lock.
+#[must_use]
+pub fn is_claim_record(content_type: Option<&str>) -> bool {
+    content_type == Some(metadata::CLAIM_RECORD_TYPE)
+}
+
 /// Whether a key has the form of a session's. Its value decides.
 #[must_use]
 pub fn may_be_session(key: &str) -> bool {

@@ -27,6 +27,7 @@ use crate::metadata::SessionPrefix;
 use crate::response;
 
 const SETTLE_INTERVAL: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failed `accept`, whose cause is usually a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A refused client gets this long to send its request and read the refusal.
@@ -40,6 +41,8 @@ pub struct ProxySettings {
     /// The setting from which the CA is read again after a rotation.
     pub ca_file: PathBuf,
     pub sessions: SessionPrefix,
+    /// The only name that clients may give as their datacenter.
+    pub datacenter: String,
     /// Receives each warning.
     pub log: Box<dyn Fn(&str) + Send + Sync>,
 }
@@ -61,6 +64,7 @@ pub fn serve(
         let api = Arc::new(Api::new(settings, tasks.clone()));
         tasks.spawn("consul-accept", accept_connections(listener, Arc::clone(&api), tasks.clone()));
         tasks.spawn("consul-settle", settle_writes(Arc::clone(&api)));
+        tasks.spawn("consul-sweep", sweep_keys(Arc::clone(&api)));
 
         let result = tokio::select! {
             () = stop => Ok(()),
@@ -78,6 +82,13 @@ async fn settle_writes(api: Arc<Api>) {
     loop {
         clock::sleep(SETTLE_INTERVAL).await;
         api.engine.settle_all().await;
+    }
+}
+
+async fn sweep_keys(api: Arc<Api>) {
+    loop {
+        clock::sleep(SWEEP_INTERVAL).await;
+        api.engine.sweep().await;
     }
 }
 

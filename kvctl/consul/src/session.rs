@@ -11,7 +11,8 @@ use uuid::Uuid;
 /// Consul's maximum.
 pub(crate) const MAX_LOCK_DELAY_MILLIS: u32 = 60_000;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub(crate) struct SessionId(Uuid);
 
 impl SessionId {
@@ -25,6 +26,20 @@ impl SessionId {
     /// Accepts only a UUID with hyphens, so that an id can never name another key.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         text.parse::<uuid::fmt::Hyphenated>().ok().map(|id| Self(id.into_uuid()))
+    }
+}
+
+impl TryFrom<String> for SessionId {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Self::parse(&text).ok_or("not a session id")
+    }
+}
+
+impl From<SessionId> for String {
+    fn from(id: SessionId) -> Self {
+        id.to_string()
     }
 }
 

@@ -20,6 +20,15 @@ pub(crate) struct Entry {
     pub(crate) has_ttl: bool,
 }
 
+/// The place at which a page of a listing begins.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Position {
+    /// The keys before this one are skipped.
+    pub(crate) start: Option<Vec<u8>>,
+    /// The [`Page::next`] of the previous page with the same `start`.
+    pub(crate) cursor: Option<String>,
+}
+
 pub(crate) struct Page {
     pub(crate) entries: Vec<Entry>,
     pub(crate) next: Option<String>,
@@ -61,14 +70,17 @@ pub(crate) trait Store: Clone + Send + Sync + 'static {
         &self,
         prefix: &[u8],
         with_values: bool,
-        cursor: Option<String>,
+        position: Position,
     ) -> impl Future<Output = Result<Page, Failure>> + Send;
 
-    /// Returns whether the precondition held, and so the change was applied.
+    /// Returns the new ETag, or `None` if the precondition failed. Once it has returned either, no earlier write of the
+    /// key by this store or its clones can take effect, unless the two overlapped.
     fn write(
         &self,
         key: &[u8],
         precondition: &Precondition,
         change: Change,
-    ) -> impl Future<Output = Result<bool, WriteFailure>> + Send;
+    ) -> impl Future<Output = Result<Option<String>, WriteFailure>> + Send;
+
+    fn pause(&self, duration: Duration) -> impl Future<Output = ()> + Send;
 }

@@ -133,6 +133,9 @@ class Programs:
             port = int(output.readline().removeprefix(b"export CONSUL_HTTP_ADDR=127.0.0.1:"))
         return Proxy(port, self.token(token), process, group)
 
+    def log_of(self, proxy: Proxy) -> str:
+        return (self.directory / f"proxy-{proxy.group}.log").read_text()
+
     def kvctl(self, *arguments: str) -> str:
         environment = self.cluster.environment
         return subprocess.run([KVCTL, *arguments], env=environment, check=True, text=True, capture_output=True).stdout

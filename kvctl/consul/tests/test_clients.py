@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import time
 from collections.abc import Callable
@@ -100,6 +101,18 @@ def test_patroni_fails_over_while_a_node_is_down(programs: Programs) -> None:
     finally:
         for member in members:
             member.kill()
+
+
+def test_the_service_and_the_sidecar_of_the_manual_hold_a_lock_with_its_token(programs: Programs) -> None:
+    page = (Path(__file__).parents[3] / "docs/usage/consul.md").read_text()
+    (create,) = re.findall(r"^kvctl token create patroni (.*)", page, re.MULTILINE)
+    token = programs.kvctl("token", "create", "from-the-manual", *create.split()).strip()
+    commands = re.findall(r"/usr/bin/kvctl,? consul-proxy(.*)", page)
+    assert len(commands) == 2
+
+    for number, flags in enumerate(commands):
+        agent = Agent(programs.proxy(*re.findall(r"[^ ,\]]+", flags)).port, token)
+        assert agent.send("PUT", f"kv/service/manual-{number}?acquire={agent.session(TTL='10s')}").json()
 
 
 def check_follows_changes(programs: Programs, writer: Agent, key: str, shown: Callable[[], str | None]) -> None:

@@ -1,10 +1,13 @@
-"""Random requests get the same responses from a real Consul and from two proxies, apart from indexes."""
+"""Random requests get the same responses from a real Consul and from two proxies, apart from the values of indexes."""
 
+import base64
 import contextlib
+import itertools
 import json
 import random
 import select
 import time
+import urllib.parse
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -14,7 +17,10 @@ from programs import SEED, Agent, Programs, Reply, finish
 
 KEYS = ["a/x", "a/y", "b", "c d/é"]
 WRITES = ["destroy", "delete", "delete-cas"] + 2 * ["put", "cas", "release"] + 5 * ["acquire"]
-OPERATIONS = WRITES + ["create", "renew", "info", "delete-tree", "keys", "raw"] + 2 * ["list"] + 4 * ["get"]
+VERBS = ["set", "cas", "lock", "unlock", "delete", "delete-cas", "get", "check-index", "check-session"]
+VERBS += ["check-not-exists"]
+SESSION_VERBS = ["lock", "unlock", "check-session"]
+OPERATIONS = WRITES + ["create", "renew", "info", "delete-tree", "keys", "raw"] + 2 * ["list"] + 4 * ["get", "txn"]
 LASTING = {"TTL": "600s", "LockDelay": "0s"}
 
 
@@ -26,6 +32,7 @@ class Step:
     flags: int
     choice: int
     session: dict[str, str]
+    verbs: list[str]
 
 
 def draw(rng: random.Random, operations: list[str], sessions: list[dict[str, str]]) -> Step:
@@ -36,6 +43,7 @@ def draw(rng: random.Random, operations: list[str], sessions: list[dict[str, str
         flags=rng.choice([0, 0, 2**63 + 5]),
         choice=rng.randrange(12),
         session=rng.choice(sessions) | {"Behavior": rng.choice(["release", "delete"]), "Name": "n"},
+        verbs=rng.choices(VERBS, k=rng.choice([1, 1, 2, 3])),
     )
 
 
@@ -47,12 +55,14 @@ class Side:
         self.agents = agents
         self.sessions: list[str] = []
         self.indexes: dict[str, int] = {}
+        self.has_delays = False
 
     def do(self, step: Step) -> object:
         first = self.agents[0]
         agent = self.agents[step.choice // 6 % len(self.agents)]
         if step.operation == "create" or not self.sessions:
             self.sessions.append(agent.session(**step.session))
+            self.has_delays |= step.session["LockDelay"] != "0s"
             return None
 
         path = f"{self.root}{step.key}"
@@ -61,6 +71,8 @@ class Side:
             # The proxy writes even if nothing changes, so its index differs from Consul's by design.
             self.indexes.pop(step.key, None)
         index = self.indexes.get(step.key, 0) if step.choice % 4 else 0
+        if step.operation == "txn":
+            return self.transact(step, session, index)
         target, method, request = {
             "destroy": (agent, "PUT", f"session/destroy/{session}"),
             "renew": (agent, "PUT", f"session/renew/{session}"),
@@ -72,7 +84,7 @@ class Side:
             "delete": (agent, "DELETE", path),
             "delete-cas": (first, "DELETE", f"{path}?cas={index}"),
             "delete-tree": (agent, "DELETE", f"{self.root}a/?recurse"),
-            "keys": (agent, "GET", f"{self.root}?keys&separator={['/', '', 'x'][step.choice % 3]}"),
+            "keys": (agent, "GET", f"{self.root}?keys&{['separator=/', '', 'seperator=x'][step.choice % 3]}"),
             "raw": (agent, "GET", f"{path}?raw"),
             "list": (first, "GET", f"{self.root}?recurse"),
             "get": (first, "GET", path),
@@ -82,6 +94,26 @@ class Side:
         if step.operation == "get" and reply.status == 200:
             self.indexes[step.key] = reply.json()[0]["ModifyIndex"]
         return (reply.status, reply.body) if step.operation == "raw" else self.comparable(reply)
+
+    def transact(self, step: Step, session: str, index: int) -> object:
+        key = urllib.parse.unquote(f"{self.root}{step.key}").removeprefix("kv/")
+        fields = {"Key": key, "Value": base64.b64encode(step.value).decode(), "Flags": step.flags, "Index": index}
+        operations = [
+            {"KV": fields | {"Verb": verb} | ({"Session": session} if verb in SESSION_VERBS else {})}
+            for verb in step.verbs
+        ]
+        reply = self.agents[0].send("PUT", "txn", json.dumps(operations).encode())
+        if reply.status == 409:
+            # Consul reports each failure, but checks all lock delays before the first operation.
+            may_be_delayed = self.has_delays and "lock" in step.verbs[1:]
+            return 409, None if may_be_delayed else json.loads(reply.body)["Errors"][0]["OpIndex"]
+
+        results = reply.json()["Results"] or []
+        if "lock" in step.verbs:
+            self.indexes.pop(step.key, None)
+        elif results:
+            self.indexes[step.key] = results[-1]["KV"]["ModifyIndex"]
+        return self.comparable(Reply(200, json.dumps(results).encode(), 0))
 
     def comparable(self, reply: Reply) -> tuple[int, Any]:
         if reply.status != 200:
@@ -142,6 +174,7 @@ def test_random_requests(programs: Programs, consul: Agent) -> None:
 
     for operation in ("acquire", "release", "cas", "delete-cas"):
         assert results[f"{operation} (200, True)"] and results[f"{operation} (200, False)"], operation
+    assert all(results[f"txn (409, {number})"] for number in range(3))
     assert results["acquire (500, True)"] and results["renew (404, False)"]
 
 
@@ -220,6 +253,48 @@ def test_blocking_queries_return_after_a_change_and_only_then(programs: Programs
         for query in queries:
             query.close()
     assert changes > 20
+
+
+def test_indexes_have_the_same_relations(programs: Programs, consul: Agent) -> None:
+    """After each write: whether the listing's index has grown, and whether it is the highest of its keys."""
+
+    def relations(agent: Agent) -> list[object]:
+        rng = random.Random(SEED)
+        root = f"kv/relations-{consul.port}/"
+        agent.send("PUT", f"{root}always").json()
+        last = agent.send("GET", f"{root}?recurse").index
+        seen: list[object] = []
+        for _ in range(200):
+            method, key = rng.choice(["PUT", "PUT", "DELETE"]), rng.choice(["a", "b", "c/d"])
+            agent.send(method, root + key, rng.choice([b"1", b"2"])).json()
+            got = agent.send("GET", root + key) if rng.random() < 0.5 else None
+
+            listing = agent.send("GET", f"{root}?recurse")
+            indexes = {entry["Key"]: entry["ModifyIndex"] for entry in listing.json()}
+            assert listing.index >= max(last, *indexes.values())
+            if got and got.status == 200:
+                assert got.index == got.json()[0]["ModifyIndex"] == indexes[got.json()[0]["Key"]]
+            seen.append((method, key, listing.index > last, listing.index == max(indexes.values())))
+            last = listing.index
+        return seen
+
+    assert relations(programs.proxy()) == relations(consul)
+
+
+def test_odd_paths_are_redirected_alike(programs: Programs, consul: Agent) -> None:
+    def redirect(agent: Agent, method: str, path: str) -> str | None:
+        with contextlib.closing(agent.begin(method, path)) as connection:
+            response = connection.getresponse()
+            location = urllib.parse.unquote(response.getheader("Location", ""))
+            return location if response.status == 301 else None
+
+    proxy = programs.proxy()
+    segments = ["odd", "", ".", "..", "%2E", "%2F", "a%20b", "..."]
+    paths = ["kv/" + "/".join(chosen) for count in (1, 2, 3) for chosen in itertools.product(segments, repeat=count)]
+    rng = random.Random(SEED)
+    for path in paths:
+        request = rng.choice(["GET", "PUT", "DELETE"]), path + rng.choice(["", "?flags=1&x=//"])
+        assert redirect(proxy, *request) == redirect(consul, *request), request
 
 
 def test_a_blocking_query_without_a_change_ends_after_its_wait(programs: Programs, consul: Agent) -> None:

@@ -123,7 +123,7 @@ class LockHistory:
                 self.holders.pop(session, None)
             if agent.send("PUT", f"kv/locks/short?release={session}").status == 500:
                 reply = agent.send("GET", "kv/locks/short")
-                assert reply.status in (200, 500), reply
+                assert reply.status in (200, 404, 500), reply
                 if session.encode() in reply.body:
                     with self.mutex:
                         self.holders[session] = time.monotonic()
@@ -189,7 +189,13 @@ def test_holders_never_overlap_under_faults(programs: Programs) -> None:
         while not stop.is_set():
             action(rng)
 
-    actions = 4 * [partial(history.use_one_session, proxies, stop=stop)]
+    def write_natively(rng: random.Random) -> None:
+        with contextlib.suppress(subprocess.CalledProcessError):
+            programs.kvctl("kv", *rng.choice([("put", "locks/short", "native"), ("delete", "locks/short")]))
+        stop.wait(1)
+
+    actions: list[Callable[[random.Random], None]] = [write_natively]
+    actions += 4 * [partial(history.use_one_session, proxies, stop=stop)]
     actions += 3 * [partial(run_job, "mutex", 1)] + 5 * [partial(run_job, "semaphore", 2)]
     with ThreadPoolExecutor(len(actions)) as pool:
         clients = [pool.submit(repeat, action, SEED + number) for number, action in enumerate(actions)]

@@ -25,7 +25,7 @@ pub struct UnlockedEntry {
 }
 
 /// Removes an entry's lock. Returns `None` if nothing else is left: for a Terraform key without a state, a live session of
-/// Consul, and a key that ends with its session.
+/// Consul, the record of a claim, and a key that ends with its session.
 #[must_use]
 pub fn without_lock(mut line: Line) -> Option<UnlockedEntry> {
     let value = |line: &Line| STANDARD.decode(&line.value).unwrap_or_default();
@@ -39,6 +39,9 @@ pub fn without_lock(mut line: Line) -> Option<UnlockedEntry> {
         return Some(UnlockedEntry { line, is_terraform_state: true });
     }
 
+    if saved::is_claim_record(line.content_type.as_deref()) {
+        return None;
+    }
     if let Some(claim) = saved::claim_of(line.content_type.as_deref()) {
         if claim.ends_with_session {
             return None;
@@ -87,6 +90,7 @@ mod tests {
         let claimed = |end| format!(r#"{free}; consul-session="{session}"; consul-end="{end}"; consul-delay="0""#);
         assert_eq!(unlock(line("k", b"v", Some(&claimed("release")))), Some(line("k", b"v", Some(free))));
         assert_eq!(unlock(line("k", b"v", Some(&claimed("delete")))), None);
+        assert_eq!(unlock(line("s/claims/k", b"{}", Some("application/vnd.kvstore.consul-claim+json"))), None);
 
         let live =
             br#"{"state":"live","name":"","ttl_text":"","ttl_millis":0,"behavior":"release","lock_delay_millis":0}"#;

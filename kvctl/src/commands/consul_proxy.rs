@@ -24,6 +24,9 @@ pub struct ConsulProxyArgs {
     /// Prefix of the keys that store sessions; all proxies of a lock need the same one
     #[arg(long, value_name = "PREFIX", default_value = "consul/sessions/")]
     sessions: SessionPrefix,
+    /// Name of the datacenter; a client that names another one is refused
+    #[arg(long, value_name = "NAME", default_value = "dc1", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    datacenter: String,
 }
 
 /// Serves until a signal arrives, which is this command's normal end.
@@ -50,7 +53,13 @@ pub(crate) async fn run(session: &Session, args: &ConsulProxyArgs) -> Result<Exi
 
     let ui = session.ui.clone();
     let log = Box::new(move |message: &str| ui.warn(format!("warning: {message}")));
-    let settings = ProxySettings { cluster, ca_file: context.ca_file, sessions: args.sessions.clone(), log };
+    let settings = ProxySettings {
+        cluster,
+        ca_file: context.ca_file,
+        sessions: args.sessions.clone(),
+        datacenter: args.datacenter.clone(),
+        log,
+    };
     let served = consul_proxy::serve(listener, settings, Box::pin(session.interruption.wait())).await;
     served.map_err(|error| CommandError::failed("the proxy has stopped").because(&error).hint("start it again"))?;
     Ok(Exit::Ok)

@@ -60,6 +60,10 @@ impl ApiCall {
         self.headers.iter().any(|(name, _)| *name == KV_PRIORITY)
     }
 
+    pub(super) fn ask_for_lease_priority(&mut self) {
+        self.headers.push((KV_PRIORITY, "lease".to_owned()));
+    }
+
     pub(super) fn is_on_keys(&self) -> bool {
         ["/v1/kv", "/v1/batch"].iter().any(|path| self.path_and_query.starts_with(path))
     }

@@ -58,7 +58,7 @@ pub use protocol::quorum::Consistency;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use endpoints::{EndpointOrder, EndpointTable};
 
@@ -128,10 +128,14 @@ pub struct Client {
     lists_history: Option<bool>,
     /// Whether the requests are those of a restore, which a closed cluster serves.
     is_restoring: bool,
+    /// Whether the requests keep a lease alive, and so go before the application's.
+    is_for_leases: bool,
     /// The node to which the endpoint relays views and admin requests.
     relay_target: Option<Arc<str>>,
     sessions: Arc<sessions::SessionPool>,
     cluster_time: Arc<Mutex<issue_time::ClusterTime>>,
+    /// When a node last refused a call because of the token's rate.
+    rate_limited_at: Arc<Mutex<Option<Instant>>>,
     /// Set only in the clone that sends the attempts of one write.
     issue_time: Option<IssueTime>,
 }
@@ -157,9 +161,11 @@ impl Client {
             deleted_prefix: None,
             lists_history: None,
             is_restoring: false,
+            is_for_leases: false,
             relay_target: None,
             sessions: sessions::SessionPool::new(),
             cluster_time: Arc::default(),
+            rate_limited_at: Arc::default(),
             issue_time: None,
         })
     }
@@ -226,6 +232,13 @@ impl Client {
     #[must_use]
     pub fn restoring(&self) -> Self {
         Self { is_restoring: true, ..self.clone() }
+    }
+
+    /// Returns a client whose gets and conditional writes of small values go before the token's other requests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_leases(&self) -> Self {
+        Self { is_for_leases: true, ..self.clone() }
     }
 
     /// Returns a client whose [`Client::list`] includes or omits the saved versions of Terraform states.

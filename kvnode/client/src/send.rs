@@ -3,6 +3,7 @@
 //! This module deals only with HTTP. `operations` builds the calls, and `response` parses the responses.
 
 use std::borrow::Cow;
+use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
@@ -49,6 +50,9 @@ impl Client {
         let mut call = Cow::Borrowed(call);
         if self.is_restoring {
             call.to_mut().headers.push((kvnode_api::headers::KV_RESTORE, "true".to_owned()));
+        }
+        if self.is_for_leases {
+            call.to_mut().ask_for_lease_priority();
         }
         let call = &*call;
 
@@ -118,6 +122,13 @@ impl Client {
             }
             failures.unreached.clear();
         }
+    }
+
+    /// Returns when a call of this client or its clones was last rate limited. Calls wait that out without an error.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_rate_limited(&self) -> Option<Instant> {
+        *self.rate_limited_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns when to repeat a call that was rate limited; `None` if the response is final.
@@ -209,7 +220,12 @@ impl Client {
     /// Records the cluster's time from a response. Returns whether the response is conclusive, which means that no
     /// other attempt of the same call can change the outcome.
     fn record_response(&self, response: &BufferedResponse) -> bool {
-        self.cluster_time().observe(response, clock::monotonic_now());
+        let now = clock::monotonic_now();
+        self.cluster_time().observe(response, now);
+        if response.status == StatusCode::TOO_MANY_REQUESTS {
+            *self.rate_limited_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        }
+
         // Only a write that is retried under an idempotency key has an issue time.
         let Some(issue_time) = &self.issue_time else { return response.status.is_success() };
 

@@ -16,7 +16,7 @@ use super::retry::Backoff;
 use super::sessions::SessionGuard;
 use super::{Changed, Client, Error, Options, Precondition, PutOptions};
 use crate::clock;
-use kvnode_api::headers::{KV_PRIORITY, KV_SESSION};
+use kvnode_api::headers::KV_SESSION;
 use kvnode_api::types::Outcome;
 
 /// The default timeout of one attempt: a node's default timeout, plus a second for the network.
@@ -76,7 +76,7 @@ impl NamedWrite {
 
     /// Puts the renewal or release of a lock before the application's calls, here and on the node.
     pub(super) fn for_lease(mut self) -> Self {
-        self.call.headers.push((KV_PRIORITY, "lease".to_owned()));
+        self.call.ask_for_lease_priority();
         self
     }
 

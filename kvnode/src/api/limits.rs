@@ -31,6 +31,8 @@ pub(crate) const MAX_CONNECTION_WATCHES: usize = 512;
 pub(super) const REQUEST_OVERHEAD_BYTES: usize = MAX_HEAD_BYTES + 8 * 1024;
 /// Values above this size are scheduled as bulk work.
 pub(super) const MAX_SMALL_VALUE_BYTES: usize = 16 * 1024;
+/// The largest value that is read or written with the priority of a lease.
+pub(super) const MAX_LEASE_BYTES: usize = 16 * 1024;
 /// Memory of a page or a batch with [`MAX_ANSWER_VALUE_BYTES`] of values: as read, in base64, and as JSON.
 pub(super) const MAX_RESPONSE_MEMORY_BYTES: usize = 4 * MAX_ANSWER_VALUE_BYTES;
 /// How long a TLS handshake may take: two round trips around the world and a lost packet.

@@ -1,12 +1,16 @@
 //! Consul's operations, built from reads and conditional writes of single keys.
 //!
 //! `unsettled` sends writes and fences those of unknown outcome. `sessions` keeps sessions and makes their end final,
-//! `reads` reads keys and listings, and `writes` applies the decisions of `rules`.
+//! `reads` reads keys, `listings` prefixes, and `writes` applies the decisions of `transaction`. `claims` keeps locks
+//! through native writes, and `sweeper` removes the keys of ended sessions.
 //!
 //! An operation starts again after each conflict, so its caller must set a deadline. It may be dropped at any point.
 
+mod claims;
+mod listings;
 mod reads;
 mod sessions;
+mod sweeper;
 mod unsettled;
 mod writes;
 
@@ -18,11 +22,13 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::reads::{Snapshot, Subject, VisibleKey};
+pub(crate) use self::reads::{Detail, Snapshot, Subject, VisibleKey};
+use self::sweeper::KeyToSweep;
 use self::unsettled::UnsettledWrites;
-use crate::failure::Failure;
+pub(crate) use self::writes::Outcome;
+use crate::failure::{Denial, Failure};
 use crate::indexes::IndexTable;
-use crate::limits::{MAX_CONCURRENT_LISTINGS, MAX_ENDED_SESSIONS, MAX_INDEXES, OPERATION_TIMEOUT};
+use crate::limits::{MAX_CONCURRENT_LISTINGS, MAX_ENDED_SESSIONS, MAX_INDEXES, MAX_KEYS_TO_SWEEP, OPERATION_TIMEOUT};
 use crate::metadata::SessionPrefix;
 use crate::session::SessionId;
 use crate::store::Store;
@@ -37,6 +43,7 @@ pub(crate) enum Safeguard {
     MarkEnds,
     LockDelay,
     RepeatListings,
+    RecordClaims,
 }
 
 /// The state of one proxy.
@@ -46,13 +53,14 @@ pub(crate) struct Engine<S> {
     /// When this proxy first saw each session's marker. Lock delays count from then.
     ended: Mutex<LruCache<SessionId, Instant>>,
     unsettled: Mutex<UnsettledWrites<S>>,
+    keys_to_sweep: Mutex<LruCache<Vec<u8>, KeyToSweep<S>>>,
     listing_slots: Semaphore,
     /// This proxy's writes of one key take turns, because all but one of them would meet a conflict.
     write_queues: Vec<tokio::sync::Mutex<()>>,
     queue_hasher: RandomState,
     now: Box<dyn Fn() -> Instant + Send + Sync>,
     #[cfg(test)]
-    pub(crate) skipped: Option<Safeguard>,
+    pub(crate) skipped: Vec<Safeguard>,
 }
 
 impl<S: Store> Engine<S> {
@@ -62,12 +70,13 @@ impl<S: Store> Engine<S> {
             indexes: Mutex::new(IndexTable::new(MAX_INDEXES)),
             ended: Mutex::new(LruCache::sparse(MAX_ENDED_SESSIONS)),
             unsettled: Mutex::default(),
+            keys_to_sweep: Mutex::new(LruCache::sparse(MAX_KEYS_TO_SWEEP)),
             listing_slots: Semaphore::new(MAX_CONCURRENT_LISTINGS),
             write_queues: std::iter::repeat_with(Default::default).take(WRITE_QUEUES).collect(),
             queue_hasher: RandomState::new(),
             now: Box::new(now),
             #[cfg(test)]
-            skipped: None,
+            skipped: Vec::new(),
         }
     }
 
@@ -83,14 +92,15 @@ impl<S: Store> Engine<S> {
     /// Refuses access to a session as a key, with which a client could revive it.
     fn check_is_not_session(&self, key: &[u8]) -> Result<(), Failure> {
         if self.sessions.covers(key) {
-            return Err(Failure::Denied("the key is under the proxy's --sessions; use another key".to_owned()));
+            let reason = "the key is under the proxy's --sessions; use another key";
+            return Err(Failure::Denied(Denial::Key, reason.to_owned()));
         }
         Ok(())
     }
 
     #[cfg(test)]
     fn skips(&self, safeguard: Safeguard) -> bool {
-        self.skipped == Some(safeguard)
+        self.skipped.contains(&safeguard)
     }
 
     #[cfg(not(test))]

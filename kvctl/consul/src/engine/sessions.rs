@@ -5,6 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use kvclient::Precondition;
+
 use super::{Engine, Safeguard, Subject};
 use crate::failure::Failure;
 use crate::metadata::Claim;
@@ -44,7 +46,7 @@ impl<S: Store> Engine<S> {
     ) -> Result<(), Failure> {
         let lifetime = settings.lifetime();
         let change = put_record(&SessionRecord::Live(settings), lifetime);
-        if self.write_if_unchanged(store, &self.sessions.key_of(id), None, change).await? {
+        if self.create_unfenced(store, id, change).await? {
             Ok(())
         } else {
             Err(Failure::Unavailable("the session's id is taken; try again".to_owned()))
@@ -69,8 +71,8 @@ impl<S: Store> Engine<S> {
             };
 
             // A late renewal ends no session, so it needs no fence.
-            let precondition = kvclient::Precondition::Is(etag);
-            if store.write(&self.sessions.key_of(id), &precondition, Change::Renew(settings.lifetime())).await? {
+            let renewal = Change::Renew(settings.lifetime());
+            if store.write(&self.sessions.key_of(id), &Precondition::Is(etag), renewal).await?.is_some() {
                 return Ok(Some(settings));
             }
         }
@@ -84,7 +86,7 @@ impl<S: Store> Engine<S> {
                 Stored::Nothing => None,
                 Stored::Marker => return self.check_may_write(store, &key).await,
             };
-            if self.write_if_unchanged(store, &key, etag.as_deref(), marker()).await? {
+            if self.write_if_unchanged(store, &key, etag.as_deref(), marker()).await?.is_some() {
                 self.notice_end(id);
                 return Ok(());
             }
@@ -103,11 +105,11 @@ impl<S: Store> Engine<S> {
                 Stored::Nothing => {}
             }
 
-            match self.write_if_unchanged(store, &self.sessions.key_of(id), None, marker()).await {
+            match self.create_unfenced(store, id, marker()).await {
                 Ok(true) => break,
                 // The session was renewed after all, or another request has marked it.
                 Ok(false) => {}
-                Err(denied @ Failure::Denied(_)) => return Ok(SessionState::Unmarked(denied)),
+                Err(denied @ Failure::Denied(..)) => return Ok(SessionState::Unmarked(denied.on_sessions())),
                 Err(failure) => return Err(failure),
             }
         }
@@ -125,20 +127,19 @@ impl<S: Store> Engine<S> {
         Holder::Ended { claim, delay_left }
     }
 
+    /// A late create is harmless here: no client has the id of such a session, and a marker replaces no live one.
+    async fn create_unfenced(&self, store: &S, id: SessionId, change: Change) -> Result<bool, Failure> {
+        Ok(store.write(&self.sessions.key_of(id), &Precondition::Absent, change).await?.is_some())
+    }
+
     fn notice_end(&self, id: SessionId) -> Instant {
         *self.ended.lock().get_or_insert(id, &self.now)
     }
 
     async fn read_session(&self, store: &S, id: SessionId) -> Result<Stored, Failure> {
         let key = self.sessions.key_of(id);
-        let explain = |failure| match failure {
-            Failure::Denied(reason) => {
-                Failure::Denied(format!("{reason}; the token must cover the proxy's --sessions"))
-            }
-            other => other,
-        };
-        self.settle(store, &Subject::Key(key.clone())).await.map_err(explain)?;
-        let Some(entry) = store.get(&key).await.map_err(explain)? else { return Ok(Stored::Nothing) };
+        self.settle(store, &Subject::Key(key.clone())).await?;
+        let Some(entry) = store.get(&key).await.map_err(Failure::on_sessions)? else { return Ok(Stored::Nothing) };
 
         match SessionRecord::decode(&entry.value) {
             Some(SessionRecord::Live(settings)) => Ok(Stored::Live { settings, etag: entry.etag }),

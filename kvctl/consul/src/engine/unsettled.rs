@@ -1,10 +1,11 @@
 //! Sends conditional writes, and fences those whose outcome is unknown.
 //!
-//! Such a write can take effect at any later time while the key keeps its ETag. A late release would then free a lock
-//! that its holder has just seen as its own. So the proxy does not read the key for a client until it has another ETag.
-//! A late write to an absent key needs no fence, because it takes no lock away.
+//! Such a write can take effect at any later time while its precondition holds. A late release would then free a lock
+//! that its holder has just seen as its own, and a late create would bring back a deleted key. So the proxy does not
+//! read the key for a client until the write has either been applied or can no longer be.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures_util::StreamExt as _;
 use kvclient::Precondition;
@@ -17,55 +18,81 @@ use crate::store::{Change, Store, WriteFailure};
 /// No value has a weak ETag, so this precondition always fails.
 const UNMATCHABLE_ETAG: &str = "W/\"none\"";
 
-/// The version of a key that a write may still replace.
+/// The effect that a failed request may still have on a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Version {
-    key: Vec<u8>,
-    etag: String,
+pub(super) enum Doubt {
+    /// A write may still replace the value with this ETag.
+    Replacement(String),
+    /// A write may still create the key.
+    Creation,
+    /// The claim record with this nonce may be there without the key's claim. It is settled after the writes.
+    Record(u64),
 }
 
-/// Each has the store of its writer, whose token can settle it.
-pub(super) type UnsettledWrites<S> = BTreeMap<Version, S>;
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Unsettled {
+    doubt: Doubt,
+    key: Vec<u8>,
+}
 
-/// Records a write as unsettled when it is dropped, which also happens if its client disconnects or its time is up.
-struct WriteInFlight<'a, S: Store> {
+/// Each has the store of its writer, until it is settled. The mutex keeps a fence from overlapping another write.
+pub(super) type UnsettledWrites<S> = BTreeMap<Unsettled, Arc<tokio::sync::Mutex<Option<S>>>>;
+
+/// Records a doubt when it is dropped, which also happens if the client disconnects or its time is up.
+pub(super) struct DoubtGuard<'a, S: Store> {
     engine: &'a Engine<S>,
     store: &'a S,
-    /// `None` once the outcome is known.
-    replaces: Option<Version>,
+    unsettled: Option<Unsettled>,
 }
 
-impl<S: Store> Drop for WriteInFlight<'_, S> {
+impl<S: Store> DoubtGuard<'_, S> {
+    pub(super) fn dismiss(&mut self) {
+        self.unsettled = None;
+    }
+}
+
+impl<S: Store> Drop for DoubtGuard<'_, S> {
     fn drop(&mut self) {
-        if let Some(version) = self.replaces.take() {
-            self.engine.unsettled.lock().insert(version, self.store.clone());
+        if let Some(unsettled) = self.unsettled.take() {
+            self.engine.unsettled.lock().insert(unsettled, Arc::new(Some(self.store.clone()).into()));
         }
     }
 }
 
 impl<S: Store> Engine<S> {
-    /// Changes a key if it still has this ETag, or is still absent. Returns whether it did.
+    pub(super) fn guard<'a>(&'a self, store: &'a S, key: &[u8], doubt: Doubt) -> DoubtGuard<'a, S> {
+        DoubtGuard { engine: self, store, unsettled: Some(Unsettled { doubt, key: key.to_vec() }) }
+    }
+
+    /// Changes a key if it still has this ETag, or is still absent. Returns the new ETag if it did.
     pub(super) async fn write_if_unchanged(
         &self,
         store: &S,
         key: &[u8],
         etag: Option<&str>,
         change: Change,
-    ) -> Result<bool, Failure> {
+    ) -> Result<Option<String>, WriteFailure> {
+        self.check_has_room().map_err(WriteFailure::NotApplied)?;
+
+        let (precondition, doubt) = match etag {
+            Some(etag) => (Precondition::Is(etag.to_owned()), Doubt::Replacement(etag.to_owned())),
+            None => (Precondition::Absent, Doubt::Creation),
+        };
+        let mut guard = self.guard(store, key, doubt);
+        let result = store.write(key, &precondition, change).await;
+        if !matches!(result, Err(WriteFailure::Unknown(_))) {
+            guard.dismiss();
+        }
+        result
+    }
+
+    pub(super) fn check_has_room(&self) -> Result<(), Failure> {
         if self.unsettled.lock().len() >= MAX_UNSETTLED_WRITES {
             return Err(Failure::Unavailable(format!(
                 "{MAX_UNSETTLED_WRITES} earlier writes have an unknown outcome; try again when the cluster is healthy"
             )));
         }
-
-        let precondition = etag.map_or(Precondition::Absent, |etag| Precondition::Is(etag.to_owned()));
-        let replaces = etag.map(|etag| Version { key: key.to_vec(), etag: etag.to_owned() });
-        let mut in_flight = WriteInFlight { engine: self, store, replaces };
-        let result = store.write(key, &precondition, change).await;
-        if !matches!(result, Err(WriteFailure::Unknown(_))) {
-            in_flight.replaces = None;
-        }
-        Ok(result?)
+        Ok(())
     }
 
     /// Fails unless the token may write the key. A request that writes nothing needs this to be refused like others.
@@ -76,38 +103,74 @@ impl<S: Store> Engine<S> {
 
     /// Settles the writes that could change what a read of `subject` returns. It must come before that read.
     pub(super) async fn settle(&self, store: &S, subject: &Subject) -> Result<(), Failure> {
-        if self.skips(Safeguard::SettleWrites) {
+        if self.unsettled.lock().is_empty() {
             return Ok(());
         }
+        // Boxed, because every request has this call in its state, and few need it.
+        Box::pin(self.settle_subject(Some(store), subject)).await
+    }
 
-        let versions: Vec<Version> =
-            self.unsettled.lock().keys().filter(|version| subject.includes(&version.key)).cloned().collect();
-        for version in versions {
-            self.settle_one(store, &version).await?;
+    /// Settles all writes, also those of keys that no client asks for.
+    pub(crate) async fn settle_all(&self) {
+        let keys: BTreeSet<Vec<u8>> = self.unsettled.lock().keys().map(|it| it.key.clone()).collect();
+        let settle = |key| async move {
+            // A write that stays unsettled is tried again by the next call.
+            let _failure = self.settle_subject(None, &Subject::Key(key)).await;
+        };
+        futures_util::stream::iter(keys).for_each_concurrent(CALLS_PER_REQUEST, settle).await;
+    }
+
+    /// Uses the store of the writer or that of the `reader`, and the other one if the first one's token is refused.
+    async fn settle_subject(&self, reader: Option<&S>, subject: &Subject) -> Result<(), Failure> {
+        for (unsettled, writer) in self.unsettled_of(subject) {
+            let mut writer = writer.lock().await;
+            let Some(own) = writer.as_ref() else { continue };
+
+            // Only the writer's store can supersede a create. Otherwise it comes last, because it may be rate limited.
+            let (first, second) = match reader {
+                Some(reader) if unsettled.doubt != Doubt::Creation => (reader, Some(own)),
+                _ => (own, reader),
+            };
+            let result = match (self.settle_one(first, &unsettled).await, second) {
+                (Err(Failure::Denied(..)), Some(second)) => self.settle_one(second, &unsettled).await,
+                (result, _) => result,
+            };
+            result.map_err(|failure| match failure {
+                Failure::Outage(..) => failure,
+                _ => Failure::Unavailable("an earlier write of the key has an unknown outcome; try again".to_owned()),
+            })?;
+
+            self.unsettled.lock().remove(&unsettled);
+            *writer = None;
         }
         Ok(())
     }
 
-    /// Settles all writes with the tokens that made them, so that read-only clients need not wait for another writer.
-    pub(crate) async fn settle_all(&self) {
-        let writes = self.unsettled.lock().clone();
-        let settle = |(version, store): (Version, S)| async move {
-            // A write that stays unsettled is tried again by the next call.
-            let _failure = self.settle_one(&store, &version).await;
-        };
-        futures_util::stream::iter(writes).for_each_concurrent(CALLS_PER_REQUEST, settle).await;
+    /// Returns the doubts about a subject's keys, and about the writes of those claim records that are in doubt.
+    fn unsettled_of(&self, subject: &Subject) -> UnsettledWrites<S> {
+        let all = self.unsettled.lock();
+        let records: BTreeSet<Vec<u8>> = all
+            .keys()
+            .filter(|it| matches!(it.doubt, Doubt::Record(_)) && subject.includes(&it.key))
+            .map(|it| self.sessions.claim_key_of(&it.key))
+            .collect();
+        let relevant = all.iter().filter(|(it, _)| subject.includes(&it.key) || records.contains(&it.key));
+        relevant.map(|(unsettled, writer)| (unsettled.clone(), Arc::clone(writer))).collect()
     }
 
-    async fn settle_one(&self, store: &S, version: &Version) -> Result<(), Failure> {
-        if let Some(entry) = store.get(&version.key).await?.filter(|entry| entry.etag == version.etag) {
-            // Whether or not the precondition holds, the ETag is gone afterwards.
-            let precondition = Precondition::Is(version.etag.clone());
-            store.write(&version.key, &precondition, Change::Rewrite(entry)).await.map_err(|_| {
-                Failure::Unavailable("an earlier write of the key has an unknown outcome; try again".to_owned())
-            })?;
+    async fn settle_one(&self, store: &S, Unsettled { doubt, key }: &Unsettled) -> Result<(), Failure> {
+        match doubt {
+            Doubt::Replacement(_) | Doubt::Creation if self.skips(Safeguard::SettleWrites) => {}
+            Doubt::Replacement(etag) => {
+                if let Some(entry) = store.get(key).await?.filter(|entry| entry.etag == *etag) {
+                    // Whether or not the precondition holds, the ETag is gone afterwards.
+                    store.write(key, &Precondition::Is(etag.clone()), Change::Rewrite(entry)).await?;
+                }
+            }
+            // This changes nothing that a client can see, but it supersedes the store's earlier write.
+            Doubt::Creation => drop(store.write(key, &Precondition::Absent, Change::Delete).await?),
+            Doubt::Record(nonce) => self.remove_record_without_claim(store, key, *nonce).await?,
         }
-
-        self.unsettled.lock().remove(version);
         Ok(())
     }
 }

@@ -1,21 +1,46 @@
-//! Puts and deletes: read the key, decide, and write if the key is unchanged.
+//! Puts, deletes and transactions: read the key, decide, and write if the key is unchanged.
 //!
 //! Even a plain put is conditional, because it must keep the key's holder.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use kvnode_runtime::clock;
-
+use super::claims::{KeyWrite, StoredRecord};
 use super::sessions::SessionState;
-use super::{Engine, Subject};
-use crate::failure::Failure;
+use super::{Engine, Safeguard, Subject, VisibleKey};
+use crate::failure::{Denial, Failure};
+use crate::indexes::ReadStart;
 use crate::metadata::Claim;
-use crate::rules::{Decision, Situation, Write, decide};
+use crate::rules::{Holder, Situation, Write};
 use crate::session::SessionId;
-use crate::store::{Change, Store};
+use crate::store::{Change, Entry, Store};
+use crate::transaction::{self, Plan, Refusal, Step, Verdict};
+
+/// A record without the key's claim usually belongs to a request between its two writes. Others wait this long for it,
+/// because Go's client sleeps for 5 s if it is refused a key that shows no holder.
+const HANDOVER_TIME: Duration = Duration::from_millis(250);
+const HANDOVER_POLL: Duration = Duration::from_millis(10);
+
+/// The results of a transaction's steps, or the step that has failed.
+pub(crate) type Outcome = Result<Vec<VisibleKey>, Refusal>;
+
+struct Request<'a> {
+    key: &'a [u8],
+    steps: &'a [Step],
+    /// Whether the key is given an index, for `cas` or for the results. Without one there are no results.
+    needs_index: bool,
+    began: Instant,
+}
+
+/// The results of an attempt's reads.
+struct Before {
+    entry: Option<Entry>,
+    record: Option<StoredRecord>,
+    situation: Situation,
+}
 
 enum Attempt {
-    Done(bool),
+    Done(Outcome),
     Conflict,
     Delayed(Duration),
 }
@@ -23,66 +48,170 @@ enum Attempt {
 impl<S: Store> Engine<S> {
     /// Returns Consul's `true` or `false`.
     pub(crate) async fn write(&self, store: &S, key: &[u8], write: &Write) -> Result<bool, Failure> {
-        self.check_is_not_session(key)?;
+        let steps = [Step::Write(write.clone())];
+        let request = Request { key, steps: &steps, needs_index: write.cas().is_some(), began: (self.now)() };
+        match self.run(store, &request).await? {
+            Ok(_) => Ok(true),
+            Err(refusal) => refusal.failure.map_or(Ok(false), Err),
+        }
+    }
 
-        let result = loop {
-            match self.attempt(store, key, write).await? {
-                Attempt::Done(result) => break result,
+    /// Applies all steps or none.
+    pub(crate) async fn transact(&self, store: &S, key: &[u8], steps: &[Step]) -> Result<Outcome, Failure> {
+        self.run(store, &Request { key, steps, needs_index: true, began: (self.now)() }).await
+    }
+
+    async fn run(&self, store: &S, request: &Request<'_>) -> Result<Outcome, Failure> {
+        self.check_is_not_session(request.key)?;
+
+        let outcome = loop {
+            match self.attempt(store, request).await? {
+                Attempt::Done(outcome) => break outcome,
                 Attempt::Conflict => {}
-                Attempt::Delayed(rest) => clock::sleep(rest).await,
+                Attempt::Delayed(rest) => store.pause(rest).await,
             }
         };
 
         // The session may have ended while the write was under way, and its lock delay may be running already.
-        if let Some(id) = write.acquirer()
-            && result
+        if let Some(id) = request.steps.iter().rev().find_map(Step::acquirer)
+            && outcome.is_ok()
             && self.claim_of(store, id).await?.is_none()
         {
             return Err(Failure::InvalidSession(id.to_string()));
         }
-        Ok(result)
+        Ok(outcome)
     }
 
-    async fn attempt(&self, store: &S, key: &[u8], write: &Write) -> Result<Attempt, Failure> {
+    async fn attempt(&self, store: &S, request: &Request<'_>) -> Result<Attempt, Failure> {
+        let Request { key, steps, .. } = *request;
         let _turn = self.write_queue(key).lock().await;
-        let subject = Subject::Key(key.to_vec());
-        self.settle(store, &subject).await?;
+        let Some(before) = self.read_before_write(store, request).await? else { return Ok(Attempt::Conflict) };
+        if is_changing_hands(steps, &before.situation) && (self.now)() < request.began + HANDOVER_TIME {
+            return Ok(Attempt::Delayed(HANDOVER_POLL));
+        }
+
+        let start = self.indexes.lock().begin_read();
+        let plan = match transaction::plan(steps, before.situation.clone()) {
+            Verdict::Commit(plan) => plan,
+            Verdict::Wait(rest) => return Ok(Attempt::Delayed(rest)),
+            Verdict::Refuse(refusal) => {
+                let is_current = self.confirm_unchanged(store, request, &before).await?;
+                return Ok(if is_current { Attempt::Done(Err(refusal)) } else { Attempt::Conflict });
+            }
+        };
+
+        let Some(etag) = self.commit(store, request, &before, &plan).await? else { return Ok(Attempt::Conflict) };
+        if steps.iter().any(Step::affects_lock) {
+            self.sweep_after_write(store, key, plan.after.holder());
+        }
+        let results = if request.needs_index { self.results_of(key, &before, plan, &etag, start) } else { Vec::new() };
+        Ok(Attempt::Done(Ok(results)))
+    }
+
+    /// Returns `None` if the reads must be repeated.
+    async fn read_before_write(&self, store: &S, request: &Request<'_>) -> Result<Option<Before>, Failure> {
+        let Request { key, steps, .. } = *request;
+        self.settle(store, &Subject::Key(key.to_vec())).await?;
 
         let start = self.indexes.lock().begin_read();
         let entry = store.get(key).await?;
-        let sessions = self.sessions_of(store, entry.as_slice()).await?;
-        if let Some(SessionState::Unmarked(denied)) = sessions.values().next() {
-            return Err(denied.clone());
-        }
-        let stored = entry.as_ref().map(|entry| self.state_of(entry, &sessions));
-
-        let mut situation = Situation { stored: stored.as_ref(), index: None, new_claim: None };
-        if write.cas().is_some() {
-            let Some(snapshot) = self.number(&subject, entry.as_slice().to_vec(), &sessions, start) else {
-                return Ok(Attempt::Conflict);
-            };
-            situation.index = Some(snapshot.index);
-        }
-        if let Some(id) = write.acquirer() {
-            situation.new_claim = self.claim_of(store, id).await?;
-        }
-
-        let etag = entry.as_ref().map(|entry| entry.etag.as_str());
-        let change = match decide(write, &situation)? {
-            Decision::Store { value, metadata } => {
-                Change::Put { value, content_type: metadata.encode(&self.sessions), ttl: None }
-            }
-            Decision::Remove => Change::Delete,
-            Decision::Wait(rest) => return Ok(Attempt::Delayed(rest)),
-            Decision::Respond(result) => {
-                self.check_may_write(store, key).await?;
-                // The key and its session were read at different times, and fit together only if the key is unchanged.
-                let is_current = sessions.is_empty() || store.get(key).await? == entry;
-                return Ok(if is_current { Attempt::Done(result) } else { Attempt::Conflict });
-            }
+        let consults_record = steps.iter().any(Step::affects_lock) && !self.skips(Safeguard::RecordClaims);
+        let record = match if consults_record { self.read_record(store, key).await } else { Ok(None) } {
+            // Such a token can still delete unlocked keys. For any other, it fails to read the session.
+            Err(Failure::Denied(Denial::Sessions, _)) => None,
+            record => record?,
         };
-        let is_applied = self.write_if_unchanged(store, key, etag, change).await?;
-        Ok(if is_applied { Attempt::Done(true) } else { Attempt::Conflict })
+
+        let recorded = record.as_ref().map(|stored| stored.record.claim);
+        let claims = entry.iter().filter_map(|entry| self.claim_in(entry)).chain(recorded);
+        let sessions = self.states_of(store, claims.collect()).await?;
+        for session in sessions.values() {
+            if let SessionState::Unmarked(denied) = session
+                && has_write(steps)
+            {
+                return Err(denied.clone());
+            }
+        }
+
+        let mut situation = Situation {
+            stored: entry.as_ref().map(|entry| self.state_of(entry, &sessions)),
+            recorded: recorded.map_or(Holder::Nobody, |claim| self.holder(claim, &sessions[&claim.session])),
+            index: None,
+            new_claims: BTreeMap::new(),
+        };
+        if request.needs_index {
+            let etag = entry.as_ref().map(|entry| entry.etag.as_str());
+            let Some(index) = self.index_of(key, etag.zip(situation.visible()), start) else { return Ok(None) };
+            situation.index = Some(index);
+        }
+        for id in steps.iter().filter_map(Step::acquirer) {
+            situation.new_claims.extend(self.claim_of(store, id).await?.map(|claim| (id, claim)));
+        }
+        Ok(Some(Before { entry, record, situation }))
+    }
+
+    /// For a request that leaves the key as it is. Returns whether its response still holds.
+    async fn confirm_unchanged(&self, store: &S, request: &Request<'_>, before: &Before) -> Result<bool, Failure> {
+        if has_write(request.steps) {
+            self.check_may_write(store, request.key).await?;
+        }
+        // The key and its session were read at different times, and fit together only if the key is unchanged.
+        Ok(before.situation.holder().claim().is_none() || store.get(request.key).await? == before.entry)
+    }
+
+    /// Writes the key and its record as far as they change. Returns the key's ETag, or `None` after a conflict.
+    async fn commit(
+        &self,
+        store: &S,
+        request: &Request<'_>,
+        before: &Before,
+        plan: &Plan,
+    ) -> Result<Option<String>, Failure> {
+        let Request { key, steps, .. } = *request;
+        let etag = before.entry.as_ref().map(|entry| entry.etag.as_str());
+        let obsolete_record = before.record.as_ref().filter(|_| plan.after.holder().is_free());
+        // A token that may only read the sessions must fail before it has deleted the key.
+        if obsolete_record.is_some() && steps.iter().any(|step| matches!(step, Step::Write(Write::Delete { .. }))) {
+            self.check_may_write(store, &self.sessions.claim_key_of(key)).await.map_err(Failure::on_sessions)?;
+        }
+
+        if !plan.changes_key {
+            if !self.confirm_unchanged(store, request, before).await? {
+                return Ok(None);
+            }
+            if let Some(record) = obsolete_record {
+                self.check_has_room()?;
+                self.remove_record(store, key, record).await?;
+            }
+            return Ok(Some(etag.unwrap_or_default().to_owned()));
+        }
+
+        let change = plan.after.stored.as_ref().map_or(Change::Delete, |key| Change::Put {
+            value: key.value.clone(),
+            content_type: key.metadata().encode(&self.sessions),
+            ttl: None,
+        });
+        let acquires = steps.iter().any(|step| step.acquirer().is_some()) && !self.skips(Safeguard::RecordClaims);
+        let write = KeyWrite { key, etag, change };
+        match (plan.after.holder(), obsolete_record) {
+            (Holder::Live(claim), _) if acquires => {
+                Box::pin(self.take_lock(store, write, claim, before.record.as_ref())).await
+            }
+            (_, Some(record)) => Box::pin(self.free_lock(store, write, record)).await,
+            _ => Ok(self.write_if_unchanged(store, key, etag, write.change).await?),
+        }
+    }
+
+    /// Gives the written key an index, with which Terraform makes its next `cas`.
+    fn results_of(&self, key: &[u8], before: &Before, plan: Plan, etag: &str, start: ReadStart) -> Vec<VisibleKey> {
+        // If a later state has been seen already, the old index serves as well: a `cas` fails with either.
+        let written = self.index_of(key, Some(etag).zip(plan.after.visible()), start).or(before.situation.index);
+        let number = |result: transaction::StepResult| VisibleKey {
+            key: key.to_vec(),
+            index: result.index.or(written).unwrap_or_default(),
+            state: result.state,
+        };
+        plan.results.into_iter().map(number).collect()
     }
 
     /// Returns the claim that a session would put on a key, or `None` if it has ended.
@@ -95,4 +224,15 @@ impl<S: Store> Engine<S> {
             SessionState::Unmarked(denied) => Err(denied),
         }
     }
+}
+
+fn has_write(steps: &[Step]) -> bool {
+    steps.iter().any(|step| matches!(step, Step::Write(_)))
+}
+
+/// Whether only the record says that another session holds the key.
+fn is_changing_hands(steps: &[Step], situation: &Situation) -> bool {
+    let Holder::Live(recorded) = situation.recorded else { return false };
+    let is_own = steps.iter().any(|step| step.lock_session() == Some(recorded.session));
+    !is_own && !matches!(situation.holder_in_key(), Holder::Live(_))
 }

@@ -11,7 +11,7 @@ use crate::session::Behavior::{Delete, Release};
 use crate::session::SessionId;
 
 fn is_denied<T>(result: &Result<T, Failure>) -> bool {
-    matches!(result, Err(Failure::Denied(_)))
+    matches!(result, Err(Failure::Denied(..)))
 }
 
 fn all_writes(id: SessionId) -> Vec<Write> {
@@ -107,7 +107,7 @@ fn sessions_are_not_keys() {
     assert!(is_denied(&proxy.get(&key)));
     assert!(all_writes(id).iter().all(|write| is_denied(&proxy.write(&key, write))));
     assert_eq!(run(proxy.engine.read(&store, &prefix(""))).unwrap().keys.len(), 1);
-    assert_eq!(run(proxy.engine.stored_keys(&store, b"app/")), Ok(vec![b"app/lock".to_vec()]));
+    assert_eq!(run(proxy.engine.stored_keys(&store, b"app/")), Ok([b"app/lock".to_vec()].into()));
 }
 
 #[test]

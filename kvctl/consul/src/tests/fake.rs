@@ -12,11 +12,11 @@ use kvclient::Precondition;
 use kvnode_runtime::clock;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::engine::{Engine, Safeguard, Snapshot, Subject};
-use crate::failure::Failure;
+use crate::engine::{Detail, Engine, Safeguard, Snapshot, Subject};
+use crate::failure::{Denial, Failure};
 use crate::rules::{PutAction, Write};
 use crate::session::{Behavior, SessionId, SessionSettings};
-use crate::store::{Change, Entry, Page, Store, WriteFailure};
+use crate::store::{Change, Entry, Page, Position, Store, WriteFailure};
 
 pub(super) const SESSIONS: &str = "app/sessions/";
 pub(super) const TTL: Duration = Duration::from_secs(10);
@@ -25,6 +25,8 @@ const PAGE_KEYS: usize = 3;
 /// The ways in which a write fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteFault {
+    /// It succeeds, so that a later write gets the next fault.
+    None,
     Refused,
     ResponseLost,
     /// It times out, and is applied by [`World::deliver_late_writes`].
@@ -39,6 +41,7 @@ struct Record {
 }
 
 struct LateWrite {
+    client: usize,
     key: Vec<u8>,
     precondition: Precondition,
     change: Change,
@@ -54,7 +57,10 @@ pub(super) struct World {
     pub(super) unreadable: Option<&'static str>,
     /// The number of keys that listings have read.
     pub(super) listed: usize,
+    pub(super) pages: usize,
     pub(super) applied_writes: u64,
+    pub(super) denied_calls: usize,
+    clients: usize,
     records: BTreeMap<Vec<u8>, Record>,
     late_writes: Vec<LateWrite>,
 }
@@ -66,7 +72,7 @@ impl World {
     }
 
     pub(super) fn deliver_late_writes(&mut self) {
-        for LateWrite { key, precondition, change } in std::mem::take(&mut self.late_writes) {
+        for LateWrite { key, precondition, change, .. } in std::mem::take(&mut self.late_writes) {
             self.apply(&key, &precondition, change);
         }
     }
@@ -77,18 +83,26 @@ impl World {
         self.apply(key.as_bytes(), &precondition, Change::Put { value, content_type: content_type.into(), ttl: None });
     }
 
-    fn apply(&mut self, key: &[u8], precondition: &Precondition, change: Change) -> bool {
+    pub(super) fn delete_natively(&mut self, key: &str) {
+        self.records.remove(key.as_bytes());
+    }
+
+    pub(super) fn keys(&self) -> Vec<String> {
+        self.records.keys().map(|key| String::from_utf8_lossy(key).into_owned()).collect()
+    }
+
+    fn apply(&mut self, key: &[u8], precondition: &Precondition, change: Change) -> Option<String> {
         let current = self.live(key).cloned();
         if *precondition != current.as_ref().map_or(Precondition::Absent, |entry| Precondition::Is(entry.etag.clone()))
         {
-            return false;
+            return None;
         }
 
         self.applied_writes += 1;
         let etag = format!("\"{}\"", self.applied_writes);
         let old_expiry = self.records.remove(key).and_then(|record| record.expires);
         let record = match change {
-            Change::Delete => return true,
+            Change::Delete => return Some(etag),
             Change::Rewrite(entry) => Record { entry: Entry { etag, ..entry }, expires: old_expiry },
             Change::Renew(ttl) => {
                 Record { entry: Entry { etag, ..current.expect("it had an ETag") }, expires: Some(self.now + ttl) }
@@ -106,8 +120,9 @@ impl World {
                 Record { entry, expires: ttl.map(|ttl| self.now + ttl) }
             }
         };
+        let etag = record.entry.etag.clone();
         self.records.insert(key.to_vec(), record);
-        true
+        Some(etag)
     }
 }
 
@@ -115,7 +130,9 @@ impl World {
 #[derive(Clone, Default)]
 pub(super) struct FakeStore {
     world: Arc<Mutex<World>>,
-    is_read_only: bool,
+    client: usize,
+    /// The token may only read the keys with this prefix.
+    read_only: Option<&'static str>,
     prefix: &'static str,
 }
 
@@ -125,16 +142,31 @@ impl FakeStore {
     }
 
     pub(super) fn read_only(&self) -> Self {
-        Self { is_read_only: true, ..self.clone() }
+        self.read_only_under("")
+    }
+
+    pub(super) fn read_only_under(&self, prefix: &'static str) -> Self {
+        Self { read_only: Some(prefix), ..self.other_client() }
+    }
+
+    pub(super) fn other_client(&self) -> Self {
+        let mut world = self.world();
+        world.clients += 1;
+        Self { client: world.clients, ..self.clone() }
+    }
+
+    fn deny(&self) -> Failure {
+        self.world().denied_calls += 1;
+        Failure::Denied(Denial::Key, "role or prefix".to_owned())
     }
 
     pub(super) fn limited_to(&self, prefix: &'static str) -> Self {
-        Self { prefix, ..self.clone() }
+        Self { prefix, ..self.other_client() }
     }
 
     fn check_readable(&self, key: &[u8]) -> Result<(), Failure> {
         if !key.starts_with(self.prefix.as_bytes()) {
-            return Err(Failure::Denied("prefix".to_owned()));
+            return Err(self.deny());
         }
         if self.world().unreadable.is_some_and(|prefix| key.starts_with(prefix.as_bytes())) {
             return Err(Failure::Unavailable("no quorum".to_owned()));
@@ -153,12 +185,15 @@ impl Store for FakeStore {
     }
 
     /// Reads the keys one at a time, from the last to the first.
-    async fn list(&self, prefix: &[u8], _: bool, cursor: Option<String>) -> Result<Page, Failure> {
+    async fn list(&self, prefix: &[u8], _: bool, Position { start, cursor }: Position) -> Result<Page, Failure> {
         self.check_readable(prefix)?;
         let mut entries = Vec::new();
         let mut end = [prefix, &[u8::MAX]].concat();
+        let is_large = self.world().records.len() > 1000;
         loop {
-            let_others_run().await;
+            if !is_large {
+                let_others_run().await;
+            }
             let mut world = self.world();
             let Some((key, _)) = world.records.range(prefix.to_vec()..end).next_back() else { break };
             end = key.clone();
@@ -167,29 +202,47 @@ impl Store for FakeStore {
         }
 
         entries.retain(|entry| cursor.as_ref().is_none_or(|cursor| entry.key.as_slice() > cursor.as_bytes()));
+        entries.retain(|entry| start.as_ref().is_none_or(|start| entry.key >= *start));
         entries.reverse();
-        let next = (entries.len() > PAGE_KEYS).then(|| String::from_utf8_lossy(&entries[PAGE_KEYS - 1].key).into());
-        entries.truncate(PAGE_KEYS);
+        let page_keys = if is_large { 1000 } else { PAGE_KEYS };
+        let next = (entries.len() > page_keys).then(|| String::from_utf8_lossy(&entries[page_keys - 1].key).into());
+        entries.truncate(page_keys);
+        self.world().pages += 1;
         Ok(Page { entries, next })
     }
 
-    async fn write(&self, key: &[u8], precondition: &Precondition, change: Change) -> Result<bool, WriteFailure> {
+    async fn write(
+        &self,
+        key: &[u8],
+        precondition: &Precondition,
+        change: Change,
+    ) -> Result<Option<String>, WriteFailure> {
         let_others_run().await;
-        if self.is_read_only || !key.starts_with(self.prefix.as_bytes()) {
-            return Err(WriteFailure::NotApplied(Failure::Denied("role or prefix".to_owned())));
+        if self.read_only.is_some_and(|prefix| key.starts_with(prefix.as_bytes()))
+            || !key.starts_with(self.prefix.as_bytes())
+        {
+            return Err(WriteFailure::NotApplied(self.deny()));
         }
 
         let failure = Failure::Unavailable("fault".to_owned());
         let fault = self.world().write_faults.pop_front();
         let result = match fault {
-            None => Ok(self.world().apply(key, precondition, change)),
+            None | Some(WriteFault::None) => {
+                let mut world = self.world();
+                // Only this case of `Store::write`'s promise is modelled, because the engine must need no other.
+                if *precondition == Precondition::Absent && change == Change::Delete {
+                    world.late_writes.retain(|late| late.client != self.client || late.key != key);
+                }
+                Ok(world.apply(key, precondition, change))
+            }
             Some(WriteFault::Refused) => Err(WriteFailure::NotApplied(failure)),
             Some(WriteFault::ResponseLost) => {
                 self.world().apply(key, precondition, change);
                 Err(WriteFailure::Unknown(failure))
             }
             Some(WriteFault::Late | WriteFault::Hangs) => {
-                let write = LateWrite { key: key.to_vec(), precondition: precondition.clone(), change };
+                let write =
+                    LateWrite { client: self.client, key: key.to_vec(), precondition: precondition.clone(), change };
                 self.world().late_writes.push(write);
                 Err(WriteFailure::Unknown(failure))
             }
@@ -200,6 +253,11 @@ impl Store for FakeStore {
         }
         let_others_run().await;
         result
+    }
+
+    async fn pause(&self, duration: Duration) {
+        self.world().now += duration;
+        let_others_run().await;
     }
 }
 
@@ -219,7 +277,7 @@ pub(super) fn step<T>(future: Pin<&mut (impl Future<Output = T> + ?Sized)>) -> P
 /// Runs a future, and drops it if it does not end, as a deadline would.
 pub(super) fn try_run<T>(future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
-    (0..10_000).find_map(|_| if let Poll::Ready(output) = step(future.as_mut()) { Some(output) } else { None })
+    (0..1_000_000).find_map(|_| if let Poll::Ready(output) = step(future.as_mut()) { Some(output) } else { None })
 }
 
 #[track_caller]
@@ -248,22 +306,22 @@ pub(super) fn settings(behavior: Behavior, lock_delay_millis: u32) -> SessionSet
 }
 
 pub(super) fn prefix(text: &str) -> Subject {
-    Subject::Prefix { prefix: text.into(), with_values: true }
+    Subject::Prefix { prefix: text.into(), detail: Detail::Entries }
 }
 
 /// A proxy, whose methods run one operation to its end.
 pub(super) struct Proxy {
     pub(super) engine: Engine<FakeStore>,
-    store: FakeStore,
+    pub(super) store: FakeStore,
 }
 
 impl Proxy {
-    pub(super) fn new(store: &FakeStore, skipped: Option<Safeguard>) -> Self {
+    pub(super) fn new(store: &FakeStore, skipped: impl IntoIterator<Item = Safeguard>) -> Self {
         let start = clock::monotonic_now();
         let world = Arc::clone(&store.world);
         let mut engine = Engine::new(SESSIONS.parse().unwrap(), move || start + world.lock().now);
-        engine.skipped = skipped;
-        Self { engine, store: store.clone() }
+        engine.skipped.extend(skipped);
+        Self { engine, store: store.other_client() }
     }
 
     pub(super) fn session(&self, behavior: Behavior, lock_delay_millis: u32) -> SessionId {

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use protocol::record::Value;
 
 use super::fake::settings;
-use crate::metadata::{Claim, InvalidSessionPrefix, Lock, Metadata, SessionPrefix};
+use crate::metadata::{Claim, ClaimRecord, InvalidSessionPrefix, Lock, Metadata, SessionPrefix};
 use crate::session::{Behavior, MAX_LOCK_DELAY_MILLIS, SessionId, SessionRecord};
 
 #[test]
@@ -24,6 +24,18 @@ fn stored_forms_are_fixed() {
         assert_eq!(record.encode(), text);
         assert_eq!(SessionRecord::decode(text.as_bytes()), Some(record));
     }
+}
+
+#[test]
+fn a_claim_record_and_its_key_are_fixed() {
+    let session = SessionId::parse("01234567-89ab-4def-8123-456789abcdef").unwrap();
+    let record = ClaimRecord { claim: Claim { session, behavior: Behavior::Delete, delay_millis: 1 }, nonce: u64::MAX };
+    let text = r#"{"session":"01234567-89ab-4def-8123-456789abcdef","behavior":"delete","delay_millis":1,"nonce":18446744073709551615}"#;
+    assert_eq!(record.encode(), text);
+    assert_eq!(ClaimRecord::decode(text.as_bytes()), Some(record));
+
+    let key = "s/".parse::<SessionPrefix>().unwrap().claim_key_of(b"abc");
+    assert_eq!(key, b"s/claims/ungWv48Bz-pBQUDeXa4iI7ADYaOWF3qctBD_YfIAFa0");
 }
 
 #[test]

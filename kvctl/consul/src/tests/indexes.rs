@@ -40,6 +40,42 @@ proptest! {
     }
 }
 
+proptest! {
+    /// Each step changes, creates or deletes one of three keys, gets one, or lists all. The table forgets often.
+    #[test]
+    fn a_listing_has_its_highest_index_unless_that_would_hide_a_change(
+        capacity in 3..8_usize,
+        steps in prop::collection::vec((0..4, 0..3_usize), 0..60),
+    ) {
+        let mut table = IndexTable::new(NonZeroUsize::new(capacity).unwrap());
+        let mut versions = [None; 3];
+        let mut last: Option<([Option<usize>; 3], u64)> = None;
+        let mut has_deletion = false;
+        for (number, (action, key)) in steps.into_iter().enumerate() {
+            let get = |table: &mut IndexTable, key: usize| {
+                table.observe(fingerprint(key), fingerprint(versions[key]?), table.begin_read(), 0)
+            };
+            match action {
+                0 => versions[key] = Some(number),
+                1 => has_deletion |= versions[key].take().is_some(),
+                2 => drop(get(&mut table, key)),
+                _ => {
+                    let start = table.begin_listing(fingerprint(9));
+                    let indexes: Vec<u64> = (0..3).filter_map(|key| get(&mut table, key)).collect();
+                    let index = table.observe_listing(fingerprint(9), &indexes, start, 0).index;
+
+                    let highest = indexes.into_iter().max();
+                    prop_assert!(Some(index) >= highest);
+                    prop_assert!(has_deletion || capacity < 4 || highest.is_none_or(|highest| highest == index));
+                    if let Some((old_versions, old_index)) = last.replace((versions, index)) {
+                        prop_assert!(index > old_index || index == old_index && versions == old_versions);
+                    }
+                }
+            }
+        }
+    }
+}
+
 #[test]
 fn a_forgotten_key_gets_a_higher_index() {
     let mut table = IndexTable::new(NonZeroUsize::MIN);

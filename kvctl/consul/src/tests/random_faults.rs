@@ -1,4 +1,4 @@
-//! Clients contend for a lock through several proxies, under random schedules and faults.
+//! Clients contend for a lock through several proxies, under random schedules, faults and native writes.
 //!
 //! The oracle knows only the responses to the clients: once another client has got the lock, a client that still takes
 //! itself for the holder must never renew its session again.
@@ -13,11 +13,12 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::fake::{FakeStore, Proxy, TTL, WriteFault, acquire, prefix, release, set, settings, step};
-use crate::engine::{Safeguard, Subject};
+use crate::engine::Safeguard::{self, MarkEnds, RecordClaims, SettleWrites};
+use crate::engine::Subject;
 use crate::session::{Behavior, SessionId};
 
 const SEEDS: u64 = 60;
-const STEPS: usize = 5000;
+const STEPS: usize = 10_000;
 
 #[derive(Default)]
 struct Oracle {
@@ -25,6 +26,7 @@ struct Oracle {
     displaced: BTreeSet<SessionId>,
     acquisitions: usize,
     violations: usize,
+    has_native_writes: bool,
 }
 
 impl Oracle {
@@ -35,7 +37,8 @@ impl Oracle {
     }
 }
 
-async fn contend(proxy: &Proxy, store: &FakeStore, oracle: &RefCell<Oracle>, mut rng: StdRng) {
+async fn contend(proxy: &Proxy, oracle: &RefCell<Oracle>, mut rng: StdRng) {
+    let store = &proxy.store;
     loop {
         let id = SessionId::from_random(rng.random());
         let behavior = if rng.random() { Behavior::Release } else { Behavior::Delete };
@@ -48,6 +51,7 @@ async fn contend(proxy: &Proxy, store: &FakeStore, oracle: &RefCell<Oracle>, mut
 /// Makes random requests until the session ends.
 async fn use_session(proxy: &Proxy, store: &FakeStore, oracle: &RefCell<Oracle>, id: SessionId, rng: &mut StdRng) {
     let engine = &proxy.engine;
+    let has_native_writes = oracle.borrow().has_native_writes;
     loop {
         match rng.random_range(0..20) {
             0..5 => {
@@ -67,6 +71,10 @@ async fn use_session(proxy: &Proxy, store: &FakeStore, oracle: &RefCell<Oracle>,
                 }
             }
             13 => drop(engine.write(store, b"lock", &set("plain")).await),
+            15 if has_native_writes && rng.random() => {
+                store.world().put_natively("lock", "native".into(), "text/plain");
+            }
+            16 if has_native_writes && rng.random_ratio(1, 4) => store.world().delete_natively("lock"),
             14 if rng.random_ratio(1, 4) => return drop(engine.destroy_session(store, id).await),
             _ => {
                 let was_displaced = oracle.borrow().displaced.contains(&id);
@@ -80,13 +88,12 @@ async fn use_session(proxy: &Proxy, store: &FakeStore, oracle: &RefCell<Oracle>,
     }
 }
 
-fn simulate(seed: u64, skipped: Option<Safeguard>) -> Oracle {
+fn simulate(seed: u64, skipped: &[Safeguard], has_native_writes: bool) -> Oracle {
     let mut rng = StdRng::seed_from_u64(seed);
     let store = FakeStore::default();
-    let proxies = [(); 3].map(|()| Proxy::new(&store, skipped));
-    let oracle = RefCell::default();
-    let start =
-        |number: usize| contend(&proxies[number % 3], &store, &oracle, StdRng::from_rng(&mut rng)).boxed_local();
+    let proxies = [(); 3].map(|()| Proxy::new(&store, skipped.iter().copied()));
+    let oracle = RefCell::new(Oracle { has_native_writes, ..Oracle::default() });
+    let start = |number: usize| contend(&proxies[number % 3], &oracle, StdRng::from_rng(&mut rng)).boxed_local();
     let mut clients: Vec<_> = (0..4).map(start).collect();
 
     for _ in 0..STEPS {
@@ -111,18 +118,22 @@ fn simulate(seed: u64, skipped: Option<Safeguard>) -> Oracle {
     oracle.into_inner()
 }
 
+/// A lock that a proxy of 0.8.0 has taken has no record, and is safe only without native writes.
 #[test]
 fn no_two_live_sessions_hold_a_lock() {
-    for seed in 0..SEEDS {
-        let oracle = simulate(seed, None);
-        assert!(oracle.acquisitions > 10, "seed {seed} makes no progress");
-        assert_eq!(oracle.violations, 0, "seed {seed}");
+    for (skipped, has_native_writes) in [(&[][..], true), (&[RecordClaims], false)] {
+        for seed in 0..SEEDS {
+            let oracle = simulate(seed, skipped, has_native_writes);
+            assert!(oracle.acquisitions > 10, "seed {seed} makes no progress");
+            assert_eq!(oracle.violations, 0, "seed {seed} without {skipped:?}");
+        }
     }
 }
 
 #[test]
 fn refuted_random_faults_without_a_safeguard() {
-    for skipped in [Safeguard::SettleWrites, Safeguard::MarkEnds] {
-        assert!((0..SEEDS).any(|seed| simulate(seed, Some(skipped)).violations > 0), "{skipped:?}");
+    let cases = [(&[RecordClaims][..], true), (&[MarkEnds], false), (&[RecordClaims, SettleWrites], false)];
+    for (skipped, has_native_writes) in cases {
+        assert!((0..SEEDS).any(|seed| simulate(seed, skipped, has_native_writes).violations > 0), "{skipped:?}");
     }
 }

@@ -17,7 +17,7 @@ fn head(line: &str, headers: &[(&str, &str)]) -> Parts {
 }
 
 fn operation(line: &str, body: &str) -> Result<Operation, Failure> {
-    match parse(&head(line, &[("x-consul-token", "t")]), body.to_owned().into())? {
+    match parse(&head(line, &[("x-consul-token", "t")]), body.to_owned().into(), "dc1")? {
         Route::Cluster { operation, .. } => Ok(operation),
         route => panic!("{route:?}"),
     }
@@ -29,7 +29,6 @@ fn bad_requests_are_refused_with_their_reason() {
     for (line, status, reason) in [
         ("GET /v1/kv/", 400, "key is missing"),
         ("DELETE /v1/kv/", 400, "key is missing"),
-        ("PUT /v1/kv/%2E", 400, "key is missing"),
         ("GET /v1/kv/%zz", 400, "hexadecimal"),
         (&long_key, 400, "1024 bytes"),
         ("GET /v1/kv/a?index=x", 400, "index must"),
@@ -42,7 +41,7 @@ fn bad_requests_are_refused_with_their_reason() {
         ("PUT /v1/session/destroy/0123456789ab4def8123456789abcdef", 400, "invalid session"),
         ("GET /v1/session/info/x?index=1", 501, "no blocking queries"),
         ("GET /v1/session/list", 501, "not GET /v1/session/list"),
-        ("PUT /v1/txn", 501, "not PUT /v1/txn"),
+        ("GET /v1/txn", 501, "not GET /v1/txn"),
         ("POST /v1/kv/a", 501, "not POST /v1/kv"),
         ("GET /v1/kv/a?dc=dc2", 501, "datacenter dc1"),
         ("GET /v1/kv/a?ns=team", 501, "namespace default"),
@@ -54,11 +53,57 @@ fn bad_requests_are_refused_with_their_reason() {
 }
 
 #[test]
+fn a_path_with_an_empty_or_dot_segment_is_redirected() {
+    let location = |line| match parse(&head(line, &[("x-consul-token", "t")]), bytes::Bytes::new(), "dc1") {
+        Ok(Route::Redirect(location)) => Some(location),
+        _ => None,
+    };
+    for (line, expected) in [
+        ("GET /v1/kv//app/?recurse&index=5", "/v1/kv/app/?recurse&index=5"),
+        ("PUT /v1/kv/a//b%20c", "/v1/kv/a/b%20c"),
+        ("GET /v1/kv/%2Fapp%2Flevel", "/v1/kv/app/level"),
+        ("DELETE /v1/kv/a/./b/../c/.", "/v1/kv/a/c"),
+        ("GET //other.example/v1/kv/a", "/other.example/v1/kv/a"),
+        ("GET /v1/kv?keys", "/v1/kv/?keys"),
+        ("GET /v1/../../", "/"),
+    ] {
+        assert_eq!(location(line).as_deref(), Some(expected));
+    }
+    for line in ["GET /", "GET /v1/kv/?keys", "GET /v1/kv/a/", "GET /v1/kv/.lock/..a/b%2Fc?separator=//"] {
+        assert_eq!(location(line), None, "{line}");
+    }
+}
+
+#[test]
+fn a_transaction_is_refused_unless_it_is_on_one_key() {
+    let kv = |verb: &str, key: &str| format!(r#"{{"KV": {{"Verb": "{verb}", "Key": "{key}"}}, "Node": null}}"#);
+    let with_value = |value: &str| format!(r#"[{{"kv": {{"verb": "set", "key": "a", "value": "{value}"}}}}]"#);
+    for (body, status, reason) in [
+        (format!("[{}, {}]", kv("set", "a"), kv("get", "b")), 501, "exactly one key"),
+        (format!("[{}]", kv("delete-tree", "a")), 501, "exactly one key"),
+        (format!(r#"[{}, {{"Node": {{"Verb": "get"}}}}]"#, kv("set", "a")), 501, "exactly one key"),
+        (r#"[{"KV": {"Verb": "get", "Key": "a", "Namespace": "team"}}]"#.to_owned(), 501, "exactly one key"),
+        ("[]".to_owned(), 501, "exactly one key"),
+        ("{}".to_owned(), 400, "JSON array"),
+        (format!("[{}]", kv("put", "a")), 400, "unknown Verb"),
+        (format!("[{}]", kv("set", "")), 400, "key is missing"),
+        (format!("[{}]", kv("lock", "a")), 400, "invalid session"),
+        (format!("[{}]", vec![kv("get", "a"); 65].join(",")), 413, "at most 64"),
+        (with_value("*"), 400, "base64"),
+        (with_value(&"AAAA".repeat(350_000)), 413, "is too large"),
+    ] {
+        let failure = operation("PUT /v1/txn", &body).unwrap_err();
+        assert!(failure.status() == status && failure.to_string().contains(reason), "{body:.80}: {failure:?}");
+    }
+    assert!(operation("PUT /v1/txn", &with_value("AAAA")).is_ok());
+}
+
+#[test]
 fn the_token_comes_from_the_request() {
-    let token = |line, headers| match parse(&head(line, headers), bytes::Bytes::new()) {
+    let token = |line, headers| match parse(&head(line, headers), bytes::Bytes::new(), "dc1") {
         Ok(Route::Cluster { token, .. }) => Some(token),
         result => {
-            assert!(matches!(result, Err(Failure::Denied(_))), "{result:?}");
+            assert!(matches!(result, Err(Failure::Denied(..))), "{result:?}");
             None
         }
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::fake::{acquire, put, release, set};
-use crate::metadata::{Claim, Lock};
+use crate::metadata::Claim;
 use crate::rules::{Decision, Holder, KeyState, PutAction, Situation, Write, decide};
 use crate::session::{Behavior, SessionId};
 
@@ -39,7 +39,8 @@ fn check_all(check: impl Fn(Option<&KeyState>, &Write, &Decision)) {
 
     for key in all_keys() {
         for write in &writes {
-            let situation = Situation { stored: key.as_ref(), index: Some(INDEX), new_claim: Some(own) };
+            let new_claims = [(own.session, own)].into();
+            let situation = Situation { stored: key.clone(), recorded: Holder::Nobody, index: Some(INDEX), new_claims };
             let is_foreign = key.as_ref().is_some_and(|key| key.holder == Holder::Foreign);
             match decide(write, &situation) {
                 Ok(decision) if !is_foreign => check(key.as_ref(), write, &decision),
@@ -61,9 +62,7 @@ fn a_claim_stays_until_its_release_its_deletion_or_the_end_of_its_delay() {
         };
         let is_kept = match decision {
             Decision::Respond(_) | Decision::Wait(_) => true,
-            Decision::Store { metadata, .. } => {
-                matches!(metadata.lock, Lock::Claimed(claim) if claim.session == protected.session)
-            }
+            Decision::Store(key) => key.holder.claim().is_some_and(|claim| claim.session == protected.session),
             Decision::Remove => false,
         };
         assert!(is_kept, "{key:?} {write:?} {decision:?}");
@@ -80,7 +79,7 @@ fn a_write_succeeds_without_writing_only_if_its_result_is_there() {
                     visible.is_some_and(|key| key.value == value && !key.has_native_settings)
                 }
                 Write::Put { .. } => false,
-                Write::Delete { .. } => visible.is_none(),
+                Write::Delete { .. } | Write::Sweep => visible.is_none(),
             };
             assert!(is_there, "{key:?} {write:?}");
         }

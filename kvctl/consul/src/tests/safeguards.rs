@@ -26,7 +26,7 @@ fn late_release_frees_a_seen_lock(skipped: Option<Safeguard>, fault: WriteFault,
     assert_eq!(run(proxy.engine.read(&store, subject)).unwrap().keys[0].state.session(), Some(holder));
 
     store.world().deliver_late_writes();
-    other.write("lock", &acquire(other.session(Release, 0))).unwrap()
+    other.write("lock", &acquire(other.session(Release, 0))).unwrap() || other.session_on("lock") != Some(holder)
 }
 
 fn late_release_cases(skipped: Option<Safeguard>) -> Vec<bool> {
@@ -60,12 +60,43 @@ fn an_unsettled_key_fails_until_it_is_rewritten() {
 
     assert!(matches!(proxy.get("key"), Err(Failure::Unavailable(_))));
     assert!(matches!(proxy.write("key", &set("old")), Err(Failure::Unavailable(_))));
-    assert!(matches!(read_only(), Err(Failure::Unavailable(_))));
     assert!(proxy.get("other").is_ok());
 
-    run(proxy.engine.settle_all());
+    assert_eq!(read_only().unwrap().keys[0].state.value, "old");
     store.world().deliver_late_writes();
     assert_eq!(read_only().unwrap().keys[0].state.value, "old");
+}
+
+/// Whether a create that failed takes effect after a client has seen that the key is absent, or has deleted it.
+fn late_create_cases(skipped: Option<Safeguard>) -> Vec<bool> {
+    let observations: [fn(&Proxy, &FakeStore) -> bool; 4] = [
+        |proxy, _| proxy.get("key").unwrap().keys.is_empty(),
+        |proxy, store| run(proxy.engine.read(&store.read_only(), &prefix("k"))).unwrap().keys.is_empty(),
+        |proxy, store| run(proxy.engine.write(store, b"key", &Write::Delete { cas: None })).unwrap(),
+        |proxy, store| run(proxy.engine.stored_keys(store, b"k")).unwrap().is_empty(),
+    ];
+    let appears = |(fault, sees_absence): (WriteFault, fn(&Proxy, &FakeStore) -> bool)| {
+        let store = FakeStore::default();
+        let proxy = Proxy::new(&store, skipped);
+        store.world().write_faults.push_back(fault);
+        assert!(!matches!(try_run(proxy.engine.write(&proxy.store, b"key", &set("new"))), Some(Ok(_))));
+
+        assert!(sees_absence(&proxy, &store));
+        store.world().deliver_late_writes();
+        !proxy.get("key").unwrap().keys.is_empty()
+    };
+    let faults = [WriteFault::Late, WriteFault::Hangs];
+    faults.into_iter().flat_map(|fault| observations.map(|observation| (fault, observation))).map(appears).collect()
+}
+
+#[test]
+fn a_late_create_is_fenced() {
+    assert_eq!(late_create_cases(None), [false; 8]);
+}
+
+#[test]
+fn refuted_no_settling_of_unknown_creates() {
+    assert_eq!(late_create_cases(Some(Safeguard::SettleWrites)), [true; 8]);
 }
 
 #[test]
@@ -185,7 +216,7 @@ fn listing_misses_a_holder(skipped: Option<Safeguard>) -> bool {
 }
 
 #[test]
-fn a_listing_with_locks_is_repeated_until_it_is_stable() {
+fn a_listing_shows_the_key_of_every_holder_that_it_names() {
     assert!(!listing_misses_a_holder(None));
 }
 
@@ -196,12 +227,12 @@ fn refuted_no_second_pass() {
 
 #[test]
 fn a_key_that_changes_hands_during_a_read_is_never_absent() {
-    for steps in 0..8 {
+    let subjects = [Subject::Key("lock".into()), prefix("lo")];
+    for (steps, subject) in (0..8).flat_map(|steps| subjects.iter().map(move |subject| (steps, subject))) {
         let store = FakeStore::default();
         let proxy = Proxy::new(&store, None);
         let first = proxy.holder_of("lock", Delete, 0);
-        let subject = Subject::Key("lock".into());
-        let mut read = pin!(proxy.engine.read(&store, &subject));
+        let mut read = pin!(proxy.engine.read(&store, subject));
         if (0..steps).any(|_| step(read.as_mut()).is_ready()) {
             continue;
         }
@@ -220,10 +251,11 @@ fn an_acquire_fails_if_its_session_ends_before_the_write() {
     let id = proxy.session(Release, 0);
     let write = acquire(id);
     let mut acquiring = pin!(proxy.engine.write(&store, b"lock", &write));
-    // Each call takes two steps, so these cover the reads of the key and of the session.
-    for _ in 0..5 {
+    let writes = store.world().applied_writes;
+    while store.world().applied_writes == writes {
         assert!(step(acquiring.as_mut()).is_pending());
     }
+    assert!(store.world().live(b"lock").is_none(), "only the record is written so far");
 
     proxy.destroy(id);
     assert_eq!(run(acquiring), Err(Failure::InvalidSession(id.to_string())));

@@ -4,9 +4,11 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
+use serde_json::{Value, json};
 use testkit::wait::eventually;
 
 use super::background::BackgroundKvctl;
@@ -64,16 +66,30 @@ fn finish(mut stream: TcpStream) -> Reply {
     Reply { status, head: head.to_owned(), body: body.to_owned() }
 }
 
-fn check_locks(writer: &ConsulClient) {
+fn check_locks(local: &LocalTestCluster, writer: &ConsulClient) {
     let first = writer.create_session();
     let second = writer.create_session();
     let acquire = |id: &str| writer.send(&format!("PUT /v1/kv/app/lock?acquire={id}"), "").body;
     assert_eq!([acquire(&first), acquire(&second)], ["true", "false"]);
+    local.succeeds("kv put app/lock native");
+    assert_eq!(acquire(&second), "false");
 
     assert_eq!(writer.send(&format!("PUT /v1/session/destroy/{first}"), "").body, "true");
     assert_eq!([acquire(&second), acquire(&first)], ["true".to_owned(), format!("invalid session \"{first}\"")]);
     assert_eq!(writer.send(&format!("PUT /v1/session/renew/{second}"), "").status, 200);
     assert_eq!(writer.send("GET /v1/kv/app/?keys", "").body, r#"["app/level","app/lock"]"#);
+}
+
+/// Saves a value twice as Terraform does, with the index from the first response.
+fn check_transactions(writer: &ConsulClient) {
+    let cas = |index: &Value| {
+        let operation = json!({ "KV": { "Verb": "cas", "Key": "app/last", "Value": STANDARD.encode(index.to_string()), "Index": index } });
+        writer.send("PUT /v1/txn", &json!([operation]).to_string())
+    };
+    let created: Value = serde_json::from_str(&cas(&json!(0)).body).expect("JSON");
+    let index = &created["Results"][0]["KV"]["ModifyIndex"];
+    assert_eq!([cas(index).status, cas(index).status], [200, 409]);
+    assert_eq!(writer.send("GET /v1/kv/app/last?raw", "").body, index.to_string());
 }
 
 /// Returns the proxy and its address.
@@ -115,8 +131,8 @@ fn restore_and_import_move_no_lock() {
         local.succeeds(load);
         let forecast = local.json(0, &format!("{load} --overwrite --dry-run"));
         let counts = local.json(14, &format!("{load} --overwrite --yes"));
-        assert_eq!([&forecast["overwritten"], &forecast["locked"], &forecast["omitted"]], [1, 1, 4], "{forecast}");
-        assert_eq!([&counts["stored"], &counts["locked"], &counts["omitted"]], [1, 1, 4], "{counts}");
+        assert_eq!([&forecast["overwritten"], &forecast["locked"], &forecast["omitted"]], [1, 1, 7], "{forecast}");
+        assert_eq!([&counts["stored"], &counts["locked"], &counts["omitted"]], [1, 1, 7], "{counts}");
 
         let [taken, released] = ["taken", "released"].map(|key| entry(key)[0].clone());
         assert!(taken["Session"] == *present && taken["Value"] == "bmV3", "{taken}");
@@ -138,13 +154,16 @@ fn consul_proxy_serves_native_keys_with_the_token_of_each_request() {
     let [writer, reader] = tokens.each_ref().map(|token| client(token));
 
     assert_eq!(writer.send("GET /v1/kv/app/level", "").status, 500);
+    assert_eq!(writer.send("GET /v1/status/leader", "").body, "\"\"");
     local.succeeds("cluster up");
     assert_eq!(writer.send("PUT /v1/kv/app/level?flags=7", "info").body, "true");
     assert_eq!(local.succeeds("kv get app/level").trim(), "info");
+    assert_eq!(writer.send("GET /v1/status/leader", "").body, "\"127.0.0.1:8300\"");
     let query = reader.block_on("app/level");
     local.succeeds("kv put app/level debug");
     assert_eq!(finish(query).body, "debug");
-    check_locks(&writer);
+    check_locks(&local, &writer);
+    check_transactions(&writer);
 
     for (client, line) in [
         (&client(""), "GET /v1/kv/app/level"),
@@ -166,6 +185,11 @@ fn consul_proxy_serves_native_keys_with_the_token_of_each_request() {
     assert_eq!(finish(query).body, "debug");
     assert_eq!(proxy.wait().code(), Some(0));
     let log = proxy.output();
-    assert_eq!(log.matches("GET /v1/catalog/service").count(), 1, "{log}");
-    assert!(!log.contains("app/") && !tokens.iter().any(|token| log.contains(token)), "{log}");
+    for cause in ["GET /v1/catalog/service", "no node responds", "revoked", "denied a key", "write:app/sessions/"] {
+        assert_eq!(log.matches(cause).count(), 1, "{cause}: {log}");
+    }
+    assert!(
+        !log.replace("write:app/sessions/", "").contains("app/") && !tokens.iter().any(|token| log.contains(token)),
+        "{log}"
+    );
 }

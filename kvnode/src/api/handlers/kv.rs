@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
-use kvnode_api::headers::KV_VERSION;
+use kvnode_api::headers::{KV_PRIORITY, KV_VERSION};
 use kvnode_api::version;
 use protocol::key::Key;
 use protocol::quorum::Consistency;
@@ -25,8 +25,8 @@ use super::state::Api;
 use super::{conditional, idempotency_key, issue_time, media};
 use crate::admission::{AdmissionTicket, RequestCost};
 use crate::api::body::RequestBody;
-use crate::api::limits::MAX_SMALL_VALUE_BYTES;
-use crate::api::problem::{ApiError, INVALID_KEY, KEY_ABSENT};
+use crate::api::limits::{MAX_LEASE_BYTES, MAX_SMALL_VALUE_BYTES};
+use crate::api::problem::{ApiError, INVALID_KEY, KEY_ABSENT, TOO_LARGE};
 use crate::api::response::{HttpResponse, header_value, json};
 use crate::api::tokens::Role;
 use crate::api::types::{ExplainDocument, ExplainReplica, times};
@@ -88,8 +88,19 @@ pub(super) async fn get<S: NodeService>(
     }
     let got = api.node.get(key, options).await.map_err(|failed| record_failure(api, Operation::Get, &failed))?;
     // The token is charged for the value that was read, even if the response leaves it out (HEAD, 304).
-    ticket.note_response(got.value.as_ref().map_or(0, |(_, value)| value.bytes.len()));
+    let value_bytes = got.value.as_ref().map_or(0, |(_, value)| value.bytes.len());
+    ticket.note_response(value_bytes);
+
+    // Otherwise the header would exempt large reads from pacing.
+    if value_bytes > MAX_LEASE_BYTES && asks_for_lease_priority(parts) {
+        let detail = format!("a value of over {MAX_LEASE_BYTES} bytes cannot be read with the priority of a lease");
+        return Err(ApiError::new(TOO_LARGE, detail).with_hint("omit Kv-Priority"));
+    }
     read_response(got, query.consistency, &parts.headers)
+}
+
+pub(super) fn asks_for_lease_priority(parts: &Parts) -> bool {
+    parts.headers.get(KV_PRIORITY).is_some_and(|value| value == "lease")
 }
 
 /// Builds the response to a read: the value, 304 if the client has it, or an error if it is absent or fails `If-Match`.

@@ -68,6 +68,20 @@ async fn a_lease_request_passes_a_used_up_rate_but_cannot_exceed_it() {
 }
 
 #[tokio::test]
+async fn a_lease_read_passes_a_used_up_rate_but_returns_no_large_value() {
+    let ((api, _), writer) = (api_with_terms(Terms::new(None, NonZeroU32::new(2))), bearer(Role::Write));
+    let (writer, lease) = (("authorization", &*writer), ("kv-priority", "lease"));
+    assert_eq!(send_request(&api, "PUT /v1/kv/large", &[writer], "v".repeat(20_000)).await.status, 201);
+    let batch = format!("{{\"operations\":[{}]}}", vec![r#"{"op":"get","key":"a"}"#; 100].join(","));
+    assert_eq!(send_request(&api, "POST /v1/batch", &[writer], batch).await.status, 200);
+
+    assert_eq!(send_request(&api, "GET /v1/kv/a", &[writer], "").await.status, 429);
+    assert_eq!(send_request(&api, "GET /v1/kv?prefix=a", &[writer, lease], "").await.status, 429);
+    assert_eq!(send_request(&api, "GET /v1/kv/a", &[writer, lease], "").await.status, 404);
+    assert_eq!(send_request(&api, "GET /v1/kv/large", &[writer, lease], "").await.status, 413);
+}
+
+#[tokio::test]
 async fn a_lease_request_passes_the_requests_that_fill_its_tokens_share() {
     let (node, writer) = (FakeNode::default(), bearer(Role::Write));
     node.state.lock().stuck = true;

@@ -3,6 +3,10 @@
 //! Like Consul, it ignores unknown parameters. That covers `stale`, `consistent` and `cached`, since every read is
 //! from a quorum.
 
+mod fields;
+mod path;
+mod transaction;
+
 use std::borrow::Cow;
 use std::time::Duration;
 
@@ -10,16 +14,17 @@ use bytes::Bytes;
 use http::request::Parts;
 use kvnode_api::key_text;
 use protocol::key::Key;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use crate::engine::Subject;
-use crate::failure::Failure;
-use crate::limits::{DEFAULT_WAIT, MAX_SESSION_NAME_BYTES, MAX_WAIT};
+use self::fields::Fields;
+use crate::engine::{Detail, Subject};
+use crate::failure::{Denial, Failure};
+use crate::limits::{DEFAULT_WAIT, MAX_SESSION_NAME_BYTES, MAX_TRANSACTION_BYTES, MAX_VALUE_BYTES, MAX_WAIT};
 use crate::rules::{PutAction, Write};
 use crate::session::{Behavior, MAX_LOCK_DELAY_MILLIS, SessionId, SessionSettings};
+use crate::transaction::Step;
 
-/// The name of Consul's default datacenter, and of the only one here.
-pub(crate) const DATACENTER: &str = "dc1";
+const TRANSACTION_PATH: &str = "/v1/txn";
 /// Consul's default.
 const DEFAULT_LOCK_DELAY: Duration = Duration::from_secs(15);
 /// Up to Consul's maximum of a day.
@@ -29,13 +34,19 @@ const TTL_MILLIS: std::ops::RangeInclusive<u32> = 1000..=86_400_000;
 pub(crate) enum Route {
     Leader,
     Agent,
-    Cluster { token: String, operation: Operation },
+    /// To this path and query.
+    Redirect(String),
+    Cluster {
+        token: String,
+        operation: Operation,
+    },
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     Read(Query),
     Write { key: Vec<u8>, write: Write },
+    Transaction { key: Vec<u8>, steps: Vec<Step> },
     DeletePrefix(Vec<u8>),
     CreateSession(SessionSettings),
     RenewSession(SessionId),
@@ -46,20 +57,11 @@ pub(crate) enum Operation {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Query {
     pub(crate) subject: Subject,
-    pub(crate) format: Format,
+    /// Whether a key's value is the whole response.
+    pub(crate) is_raw: bool,
     /// The index that the client has; 0 if it does not want to wait.
     pub(crate) known: u64,
     pub(crate) wait: Duration,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Format {
-    Entries,
-    Raw,
-    /// Each key is cut after the first separator that follows the prefix.
-    Keys {
-        separator: String,
-    },
 }
 
 struct Parameters<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
@@ -91,9 +93,20 @@ impl Parameters<'_> {
     }
 }
 
-pub(crate) fn parse(head: &Parts, body: Bytes) -> Result<Route, Failure> {
+pub(crate) fn max_body_bytes(head: &Parts) -> usize {
+    if head.uri.path() == TRANSACTION_PATH { MAX_TRANSACTION_BYTES } else { MAX_VALUE_BYTES }
+}
+
+pub(crate) fn value_too_large() -> Failure {
+    Failure::TooLarge(format!("the value is too large; use at most {MAX_VALUE_BYTES} bytes"))
+}
+
+pub(crate) fn parse(head: &Parts, body: Bytes, datacenter: &str) -> Result<Route, Failure> {
+    if let Some(location) = path::redirect_of(&head.uri) {
+        return Ok(Route::Redirect(location));
+    }
     let parameters = Parameters(form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).collect());
-    check_scope(head, &parameters)?;
+    check_scope(head, &parameters, datacenter)?;
 
     let path = head.uri.path();
     let mut segments = path.strip_prefix("/v1/").unwrap_or_default().splitn(2, '/');
@@ -107,6 +120,7 @@ pub(crate) fn parse(head: &Parts, body: Bytes) -> Result<Route, Failure> {
         ("GET", "kv", _) => parse_read(rest, &parameters),
         ("PUT", "kv", _) => parse_put(rest, &parameters, body),
         ("DELETE", "kv", _) => parse_delete(rest, &parameters),
+        ("PUT", ..) if path == TRANSACTION_PATH => transaction::parse(&body),
         ("PUT", "session", "create") if id.is_empty() => parse_session(&body).map(Operation::CreateSession),
         ("PUT", "session", "renew") => parse_id(id).map(Operation::RenewSession),
         ("PUT", "session", "destroy") => parse_id(id).map(Operation::DestroySession),
@@ -138,16 +152,21 @@ fn header<'a>(head: &'a Parts, name: &str) -> Option<&'a str> {
 }
 
 /// Refuses a request for another datacenter, namespace or partition, which would otherwise get the keys of this one.
-fn check_scope(head: &Parts, parameters: &Parameters<'_>) -> Result<(), Failure> {
-    for (what, given, only) in [
-        ("datacenter", parameters.get("dc"), DATACENTER),
-        ("namespace", parameters.get("ns"), "default"),
-        ("namespace", header(head, "x-consul-namespace"), "default"),
-        ("partition", parameters.get("partition"), "default"),
-        ("partition", header(head, "x-consul-partition"), "default"),
+fn check_scope(head: &Parts, parameters: &Parameters<'_>, datacenter: &str) -> Result<(), Failure> {
+    if parameters.get("dc").is_some_and(|name| !name.is_empty() && name != datacenter) {
+        return Err(Failure::Unsupported(format!(
+            "the proxy serves only the datacenter {datacenter}; start it with the client's --datacenter"
+        )));
+    }
+
+    for (what, given) in [
+        ("namespace", parameters.get("ns")),
+        ("namespace", header(head, "x-consul-namespace")),
+        ("partition", parameters.get("partition")),
+        ("partition", header(head, "x-consul-partition")),
     ] {
-        if given.is_some_and(|name| !name.is_empty() && name != only) {
-            return Err(Failure::Unsupported(format!("kvstore has only the {what} {only}; name that one or none")));
+        if given.is_some_and(|name| !name.is_empty() && name != "default") {
+            return Err(Failure::Unsupported(format!("kvstore has only the {what} default; name that one or none")));
         }
     }
     Ok(())
@@ -158,24 +177,31 @@ fn find_token(head: &Parts, parameters: &Parameters<'_>) -> Result<String, Failu
     let bearer = authorization.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, token)| token);
     let candidates = [parameters.get("token"), header(head, "x-consul-token"), bearer];
     let token = candidates.into_iter().flatten().map(str::trim).find(|token| !token.is_empty());
-    let missing = || Failure::Denied("the request has no token; set CONSUL_HTTP_TOKEN to a kvstore token".to_owned());
-    token.map(str::to_owned).ok_or_else(missing)
+    let missing = "the request has no token; set CONSUL_HTTP_TOKEN to a kvstore token";
+    token.map(str::to_owned).ok_or_else(|| Failure::Denied(Denial::Token, missing.to_owned()))
 }
 
 fn parse_prefix(text: &str) -> Result<Vec<u8>, Failure> {
     let prefix = key_text::decode(text.as_bytes()).map_err(|error| Failure::Invalid(format!("the key: {error}")))?;
-    if prefix.len() > Key::MAX_BYTES {
-        return Err(Failure::Invalid(format!("the key is too long; use at most {} bytes", Key::MAX_BYTES)));
-    }
-    Ok(prefix.into_owned())
+    check_length(prefix.into_owned())
 }
 
 fn parse_key(text: &str) -> Result<Vec<u8>, Failure> {
-    let key = parse_prefix(text)?;
-    if matches!(key.as_slice(), b"" | b"." | b"..") {
-        return Err(Failure::Invalid("the key is missing, or is . or ..; name one after /v1/kv/".to_owned()));
+    check_key(parse_prefix(text)?)
+}
+
+fn check_length(prefix: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    if prefix.len() > Key::MAX_BYTES {
+        return Err(Failure::Invalid(format!("the key is too long; use at most {} bytes", Key::MAX_BYTES)));
     }
-    Ok(key)
+    Ok(prefix)
+}
+
+fn check_key(key: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    if matches!(key.as_slice(), b"" | b"." | b"..") {
+        return Err(Failure::Invalid("the key is missing, or is . or ..; name one".to_owned()));
+    }
+    check_length(key)
 }
 
 fn parse_id(text: &str) -> Result<SessionId, Failure> {
@@ -184,24 +210,23 @@ fn parse_id(text: &str) -> Result<SessionId, Failure> {
 }
 
 fn parse_read(name: &str, parameters: &Parameters<'_>) -> Result<Operation, Failure> {
-    let lists_keys = parameters.has("keys");
-    let subject = if lists_keys || parameters.has("recurse") {
-        Subject::Prefix { prefix: parse_prefix(name)?, with_values: !lists_keys }
+    let subject = if parameters.has("keys") {
+        // Consul keeps accepting the spelling of its first releases.
+        let separator = parameters.get("separator").or(parameters.get("seperator")).unwrap_or_default().to_owned();
+        Subject::Prefix { prefix: parse_prefix(name)?, detail: Detail::Names { separator } }
+    } else if parameters.has("recurse") {
+        Subject::Prefix { prefix: parse_prefix(name)?, detail: Detail::Entries }
     } else {
         Subject::Key(parse_key(name)?)
     };
-    let format = match subject {
-        _ if lists_keys => Format::Keys { separator: parameters.get("separator").unwrap_or_default().to_owned() },
-        Subject::Key(_) if parameters.has("raw") => Format::Raw,
-        _ => Format::Entries,
-    };
+    let is_raw = matches!(subject, Subject::Key(_)) && parameters.has("raw");
 
     let wait = match parameters.get("wait") {
         None | Some("") => Duration::ZERO,
         Some(text) => parse_duration(text).ok_or_else(|| invalid_duration("wait"))?,
     };
     let wait = if wait.is_zero() { DEFAULT_WAIT } else { wait.min(MAX_WAIT) };
-    Ok(Operation::Read(Query { subject, format, known: parameters.known_index()?, wait }))
+    Ok(Operation::Read(Query { subject, is_raw, known: parameters.known_index()?, wait }))
 }
 
 fn parse_put(name: &str, parameters: &Parameters<'_>, value: Bytes) -> Result<Operation, Failure> {
@@ -226,38 +251,32 @@ fn parse_delete(name: &str, parameters: &Parameters<'_>) -> Result<Operation, Fa
 fn parse_session(body: &[u8]) -> Result<SessionSettings, Failure> {
     let invalid = |message: &str| Failure::Invalid(message.to_owned());
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
-    let fields: Map<String, Value> = serde_json::from_slice(body)
+    let object = serde_json::from_slice(body)
         .map_err(|error| Failure::Invalid(format!("the session must be a JSON object: {error}")))?;
-    let field = |name: &str| {
-        fields.iter().find(|(own, value)| own.eq_ignore_ascii_case(name) && !value.is_null()).map(|(_, value)| value)
-    };
-    let text = |name: &str| match field(name) {
-        Some(value) => value.as_str().ok_or_else(|| Failure::Invalid(format!("{name} must be a string"))),
-        None => Ok(""),
-    };
+    let fields = Fields(&object);
 
     // Consul adds `serfHealth` by default, so clients name it without relying on it.
-    for checks in ["Checks", "NodeChecks", "ServiceChecks"].into_iter().filter_map(field) {
+    for checks in ["Checks", "NodeChecks", "ServiceChecks"].into_iter().filter_map(|name| fields.get(name)) {
         if !checks.as_array().is_some_and(|checks| checks.iter().all(|check| check == "serfHealth")) {
             return Err(invalid("kvstore has no health checks; create the session with only a TTL"));
         }
     }
 
-    let ttl_text = text("TTL")?;
+    let ttl_text = fields.text("TTL")?;
     let ttl_millis = parse_duration(ttl_text).map(to_millis).filter(|millis| TTL_MILLIS.contains(millis));
     let ttl_millis = ttl_millis.ok_or_else(|| {
         invalid("a session needs a TTL, because kvstore has no health checks; give one from 1s to 24h")
     })?;
 
-    let behavior = match text("Behavior")? {
+    let behavior = match fields.text("Behavior")? {
         "" => Behavior::Release,
         name => Behavior::parse(name).ok_or_else(|| invalid("Behavior must be release or delete"))?,
     };
-    let lock_delay = field("LockDelay").map_or(Some(DEFAULT_LOCK_DELAY), parse_lock_delay);
+    let lock_delay = fields.get("LockDelay").map_or(Some(DEFAULT_LOCK_DELAY), parse_lock_delay);
     let lock_delay_millis =
         to_millis(lock_delay.ok_or_else(|| invalid_duration("LockDelay"))?).min(MAX_LOCK_DELAY_MILLIS);
 
-    let name = text("Name")?;
+    let name = fields.text("Name")?;
     if name.len() + ttl_text.len() > MAX_SESSION_NAME_BYTES {
         return Err(Failure::Invalid(format!("Name and TTL may have at most {MAX_SESSION_NAME_BYTES} bytes together")));
     }
