@@ -31,9 +31,9 @@
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
-#   consul      Patroni, Traefik, locks under faults; a real Consul (root)  8 kvctl/consul, kvnode/client
+#   consul      Patroni, Terraform, locks under faults; a real Consul (root) 12 kvctl/consul, kvnode/client
 #   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}, kvnode/src/command
-#   page        the page at /ui/ in Chromium (Debian's package)            1  kvnode/dashboard, kvctl/src/cluster/health/dashboard
+#   page        the page at /ui/ in Chromium (Debian's package)            7  kvnode/dashboard, kvctl/src/cluster/health/dashboard
 #   fuzz        our parsers under cargo fuzz, a minute each              ~4   kvnode/fuzz, wire, stored and backup formats
 #   dist        `make dist` on a clean machine; the Dockerfile, Compose, DNS 12 .ci/dist, infra/compose, Dockerfile
 #   kubernetes  the Helm chart on a real control plane, under load (root)  35  infra/kubernetes, kvctl/src/cluster/kubernetes
@@ -149,7 +149,7 @@ run() {
     sweep) KVSTORE_DEEP=1 tests -E 'binary(aws) & test(sweep::)' ;;
     mixtures) export KVCTL_SEEDS="$(size 200)" ;;
     hosts) sh .ci/hosts-deep.sh ;;
-    clients) export NEXTEST_TEST_THREADS=1 ;;
+    clients | page) export NEXTEST_TEST_THREADS=1 ;;
     locks)
         build_programs
         KVSTORE_DEEP=1 sh .ci/python.sh -s -k 'contention or service or replaced'
@@ -199,7 +199,7 @@ for part; do
     health) needed="faketime mount nft ip prlimit" ;;
     hosts | walks) needed="nft debootstrap" ;;
     aws | locks) needed=faketime ;;
-    consul) needed="micromamba faketime nft flock unshare" ;;
+    consul) needed="micromamba faketime nft flock unshare terraform" ;;
     opentofu | differential) needed="terraform micromamba" ;;
     kubernetes) needed="micromamba nft ip nsenter setpriv openssl" ;;
     dist) needed="buildah jq micromamba" ;;

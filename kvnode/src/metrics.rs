@@ -310,6 +310,12 @@ impl Metrics {
         self.history.lock().iter().cloned().collect()
     }
 
+    /// Returns a snapshot of the request counters, without appending it to the history.
+    #[must_use]
+    pub(crate) fn present(&self, now_micros: u64) -> RequestSnapshot {
+        self.requests.snapshot(now_micros)
+    }
+
     /// Counts a failed operation on data.
     pub(crate) fn quorum_failed(&self, operation: Operation, reason: &'static str) {
         let labels = [("op", operation.name().to_owned()), ("reason", reason.to_owned())];
@@ -357,6 +363,16 @@ mod tests {
         let first_and_last =
             [past.first(), past.last()].map(|snapshot| snapshot.map(|snapshot| (snapshot.at_micros, snapshot.reads)));
         assert_eq!((past.len(), first_and_last), (360, [Some((40, 40)), Some((399, 399))]));
+    }
+
+    #[test]
+    fn refusals_are_neither_served_requests_nor_latencies() {
+        let metrics = Metrics::new();
+        for status in [200, 401, 403, 404, 429, 503] {
+            metrics.answered(Operation::Get, status, Duration::from_millis(25));
+        }
+        let RequestSnapshot { reads, failed, refused, took, .. } = metrics.present(0);
+        assert_eq!([reads, failed, refused, took.iter().sum()], [3, 1, 3, 3]);
     }
 
     #[test]

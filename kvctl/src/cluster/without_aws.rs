@@ -12,6 +12,7 @@ use infra::verify::snapshot::{Snapshot, UnseenQuery};
 
 use super::aws_target::AwsTarget;
 use super::health::check::{DataCheck, DoctorCheck};
+use super::health::status::ClusterAssessment;
 use super::lifecycle::listing::ListedCluster;
 use super::lifecycle::node_settings::RecordedSettings;
 use super::logs::{LogOptions, LogSink};
@@ -79,6 +80,10 @@ pub(crate) async fn shell(_: &Session, _: &ClusterRequest, _: &str) -> Result<Ex
 }
 
 pub(crate) async fn status(_: &Session, _: &ClusterRequest) -> Result<Exit, CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn assess(_: &Session, _: &ClusterRequest) -> Result<Option<ClusterAssessment>, CommandError> {
     Err(unavailable())
 }
 

@@ -33,7 +33,9 @@ pub(crate) async fn run(session: &Session, target: &Target, dashboard: &Dashboar
         return dispatch::open_prometheus(session, target, dashboard.port.unwrap_or(any_free_port)).await;
     }
     let (name, context) = target.context(session)?;
-    dashboard::run(session, name, context, dashboard.port, |cluster, link| {
+    let manager = dispatch::DashboardManager::of(session, target);
+    let manager = manager.as_ref().map(|manager| manager as &dyn dashboard::ClusterManager);
+    dashboard::run(session, name, context, manager, dashboard.port, |cluster, link| {
         print_link(session, cluster, link)?;
         // Nobody can open the dashboard without its link.
         session.ui.stop_if_output_closed()

@@ -63,8 +63,8 @@ fn end_sessions(kvctl: u32) {
     });
 }
 
-/// Starts `kvctl dashboard`, ends its first sessions, follows its link and returns the responses.
-fn fetch_dashboard_data(bed: &AwsTestBed) -> String {
+/// Starts `kvctl dashboard`, ends its first sessions, follows its link and returns the first data with `expected` in it.
+fn fetch_dashboard_data(bed: &AwsTestBed, expected: &str) -> String {
     let mut command = bed.command("dashboard -o json");
     let mut child = command.env("PATH", bed.file("plugin")).stdout(Stdio::piped()).spawn().expect("kvctl runs");
     let mut line = String::new();
@@ -73,13 +73,21 @@ fn fetch_dashboard_data(bed: &AwsTestBed) -> String {
     end_sessions(child.id());
     let link = reported["url"].as_str().expect("a link");
     let observations = format!("{}/looks.json", link.split_once("/?").expect("a secret").0);
-    let seen = Command::new("curl")
-        .args(["-s", "--noproxy", "*", "-m", "30", "-b", "/dev/null", link, &observations])
-        .output();
+    let jar = bed.file("cookies");
+    let deadline = kvnode_runtime::clock::monotonic_now() + Duration::from_secs(60);
+    let seen = loop {
+        let mut curl = Command::new("curl");
+        curl.args(["-s", "--noproxy", "*", "-m", "30", link, &observations]).arg("-b").arg(&jar).arg("-c").arg(&jar);
+        let seen = String::from_utf8_lossy(&curl.output().expect("curl runs").stdout).into_owned();
+        if seen.contains(expected) || kvnode_runtime::clock::monotonic_now() > deadline {
+            break seen;
+        }
+    };
     let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).expect("a process id"));
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).expect("a child of this test");
     child.wait().expect("a child of this test");
-    String::from_utf8_lossy(&seen.expect("curl runs").stdout).into_owned()
+    assert!(seen.contains(expected), "{seen}");
+    seen
 }
 
 #[test]
@@ -118,7 +126,7 @@ fn nodes_in_aws_are_reached_through_session_manager() {
     kvctl_with_plugin(&bed, "kv put greeting hello").exits(0);
     assert_eq!(kvctl_with_plugin(&bed, "kv get greeting").stdout.trim(), "hello");
     kvctl_with_plugin(&bed, "node list").exits(0);
-    let seen = fetch_dashboard_data(&bed);
+    let seen = fetch_dashboard_data(&bed, "healthy");
     assert_eq!(seen.matches("\"this_node\"").count(), 3, "every node answers the page: {seen}");
     let run = kvctl_with_plugin(&bed, "node shell b1");
     assert!(run.exit == 0 && run.stdout.starts_with("a shell on i-"), "{run}");
@@ -143,6 +151,10 @@ fn status_doctor_and_the_audit_log_come_from_the_nodes() {
     let pid = b1.expect("its instance").read("pid");
     assert!(Command::new("kill").args(["-KILL", pid.trim()]).status().is_ok_and(|status| status.success()));
     let advice = "kvctl node start b1";
+    // Until its peers declare it dead, the node may only be hung, and the advice is to restart it.
+    wait::within(Duration::from_secs(60), "b1 is declared dead", || {
+        kvctl_with_plugin(&bed, "cluster status").stdout.contains(advice)
+    });
     assert_output(kvctl_with_plugin(&bed, "cluster status"), 10, &["DEGRADED", "one more failure would stop", advice]);
     assert_output(
         kvctl_with_plugin(&bed, "cluster status -o json"),
@@ -150,6 +162,7 @@ fn status_doctor_and_the_audit_log_come_from_the_nodes() {
         &["\"conditions\"", "\"next_failure\"", "\"kinds\""],
     );
     assert_output(kvctl_with_plugin(&bed, "doctor"), 10, &["TROUBLE", "kvstore-dev: health", advice]);
+    fetch_dashboard_data(&bed, advice);
     bed.kvctl("node start b1").exits(0);
     assert_output(kvctl_with_plugin(&bed, "doctor"), 0, &["HEALTHY"]);
 

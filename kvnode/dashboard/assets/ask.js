@@ -4,7 +4,7 @@
 
 const TOKEN = "kvstore-token";
 const LONGEST_MS = 10_000;
-const byKvctl = document.documentElement.dataset.server === "kvctl";
+export const byKvctl = document.documentElement.dataset.server === "kvctl";
 
 /** An answer that is no success, or none at all. */
 export class Refused extends Error {
@@ -20,18 +20,22 @@ export function keepToken(token) {
   else sessionStorage.removeItem(TOKEN);
 }
 
+export const hasToken = () => sessionStorage.getItem(TOKEN) !== null;
+
 /** `path` starts at the server's root, which is the parent of this page: a proxy may serve both under a path of its own. */
 async function get(path) {
   const token = sessionStorage.getItem(TOKEN);
+  // A browser refuses to send most other characters, which would look like a node that does not respond.
+  if (/[^!-~]/.test(token ?? "")) throw new Refused(401, "the token has a space, a curly quote or another special character; paste only the token");
   const headers = token ? { authorization: `Bearer ${token}` } : {};
-  let answer;
+  let answer, text;
   try {
     answer = await fetch(new URL(`..${path}`, document.baseURI), { headers, cache: "no-store", signal: AbortSignal.timeout(LONGEST_MS) });
+    text = await answer.text();
   } catch {
-    throw new Refused(0, byKvctl ? "kvctl dashboard is no longer running" : "this node does not respond");
+    throw new Refused(0, byKvctl ? "the kvctl that served this page does not respond" : "this node does not respond");
   }
-  if (answer.ok) return answer;
-  const text = await answer.text();
+  if (answer.ok) return text;
   let detail = text.trim();
   try {
     detail = JSON.parse(text).detail ?? detail;
@@ -42,13 +46,13 @@ async function get(path) {
   throw new Refused(byKvctl ? 0 : answer.status, detail);
 }
 
-const json = async (path) => (await get(path)).json();
+const json = async (path) => JSON.parse(await get(path));
 
-/** What can be seen now: { name, health, error, looks }, see judge.js. */
+/** What can be seen now: { health, looks }, and from kvctl { name, error, refusal, advice, work, commands }. */
 export async function look() {
   if (byKvctl) return json("/looks.json");
   const [cluster, health] = await Promise.all(["/v1/cluster", "/v1/health"].map(json));
-  const metrics = await (await get("/metrics")).text();
+  const metrics = await get("/metrics");
   return { name: undefined, health, looks: [{ cluster, metrics }] };
 }
 

@@ -27,7 +27,7 @@ export function write(element, text) {
 }
 
 /** Makes the children these, and touches only what differs. */
-function fill(parent, children) {
+export function fill(parent, children) {
   for (const [index, next] of children.entries()) {
     const old = parent.childNodes[index];
     if (!old) parent.append(next);
@@ -55,13 +55,32 @@ export function drawVerdict({ tone, word, sentence, next, advice }, underway) {
   write(byId("sentence"), sentence);
   write(byId("next"), next);
   write(byId("underway"), underway);
+  fill(byId("advice"), advice.map((step) => make("li", {}, ...drawStep(step))));
+}
+
+/** What to do, with its command or link if it has one. */
+function drawStep([what, how]) {
+  if (!how) return [what];
+  return [`${what}: `, how instanceof URL ? make("a", { href: how }, how.href) : make("code", {}, how)];
+}
+
+export function drawWork(work) {
+  byId("work-section").hidden = !work.length;
   fill(
-    byId("advice"),
-    advice.map(([why, command]) => make("li", {}, `${why}: `, make("code", {}, command))),
+    byId("work"),
+    work.map(({ summary, steps, done, total }) =>
+      make(
+        "li",
+        { "data-tone": "warn" },
+        make("span", { class: "sign", "aria-hidden": "true" }),
+        make("p", {}, make("b", {}, summary), total && make("progress", { max: total, value: done, "aria-label": "Restarted nodes" })),
+        make("p", {}, ...steps.flatMap(drawStep)),
+      ),
+    ),
   );
 }
 
-/** Each condition with its cause and advice, and a bar for each rebuild or move. */
+/** Each condition with its cause and advice, and a bar for each rebuild and for a ring change. */
 export function drawConditions(conditions, transfers) {
   byId("conditions-section").hidden = !conditions.length && !transfers.length;
   fill(byId("transfers"), transfers.map(drawTransfer));
@@ -79,19 +98,18 @@ export function drawConditions(conditions, transfers) {
   );
 }
 
-function drawTransfer({ node, rebuild, done, total, remaining_seconds: remaining, stalled }) {
-  const name = `${rebuild ? "Rebuild of" : "Move to"} ${node}`;
+function drawTransfer({ name, noun, done, total, remaining, stalled }) {
   const outlook = stalled ? ", stalled" : remaining === undefined ? "" : `, about ${age(remaining)} left`;
   return make(
     "li",
     { "data-tone": stalled ? "bad" : "good" },
     make("b", {}, name),
     make("progress", { max: total, value: done ?? 0, "aria-label": name }),
-    make("span", {}, `${done ?? "?"} of ${count(total, "partition")}${outlook}`),
+    make("span", {}, `${done ?? "?"} of ${count(total, noun)}${outlook}`),
   );
 }
 
-export function drawNodes(nodes, rates) {
+export function drawNodes(nodes, rates, isLive) {
   const zones = [...new Set(nodes.map((node) => node.zone))];
   fill(
     byId("zones"),
@@ -101,13 +119,13 @@ export function drawNodes(nodes, rates) {
         "section",
         { class: "zone", "aria-label": `Zone ${zone}` },
         make("h3", {}, `Zone ${zone}`),
-        ...of.map((node) => drawNode(node, rates.get(node.name))),
+        ...of.map((node) => drawNode(node, rates.get(node.name), isLive)),
       );
     }),
   );
 }
 
-function drawNode(node, rate) {
+function drawNode(node, rate, isLive) {
   const facts = [
     ["Operations", rate === undefined ? undefined : perSecond(rate)],
     ["Keys", node.keys === undefined ? undefined : amount(node.keys)],
@@ -123,13 +141,13 @@ function drawNode(node, rate) {
     make("div", { title, "data-tone": tone }, make("dt", {}, name), make("dd", {}, value ?? "–"));
   return make(
     "article",
-    { class: "card node", "data-tone": node.tone, "aria-label": node.name },
+    { class: "card node", "data-tone": isLive ? node.tone : "unknown", "aria-label": node.name },
     make(
       "h4",
       {},
       make("span", { class: "sign", "aria-hidden": "true" }),
       node.name,
-      make("span", { class: "state" }, inWords(node)),
+      make("span", { class: "state" }, `${isLive ? "" : "was "}${inWords(node)}`),
     ),
     make("p", { class: "address quiet" }, node.api),
     make("dl", {}, ...facts.map(row)),
@@ -147,21 +165,21 @@ function days(node) {
   return left < 0 ? "expired" : count(left, "day");
 }
 
-/** Draws lines over the last minutes. `say` writes a value; `series`: [name, class, points as [seconds ago, value]]. */
-export function drawChart(figure, title, say, series, span) {
-  const most = nice(Math.max(0, ...series.flatMap(([, , points]) => points.map(([, value]) => value ?? 0))));
-  const lines = series.map(([, kind, points]) => make("path", { class: kind, d: line(points, most, span) }));
-  const last = (points) => (points.at(-1)?.[1] === undefined ? "–" : say(points.at(-1)[1]));
-  const legend = series.map(([name, kind, points]) =>
-    make(
-      "li",
-      { class: kind },
-      make("span", { class: "key", "aria-hidden": "true" }),
-      `${name} `,
-      make("b", {}, last(points)),
-    ),
-  );
-  const said = series.map(([name, , points]) => `${name} ${last(points)}`).join(", ");
+/**
+ * Draws lines over the last minutes. `say` writes a value, `series` is [name, class, key of the points], and `latest` is
+ * the point of the present, if there is one. Where a node's requests are missing, the background is shaded.
+ */
+export function drawChart(figure, title, say, series, { points, latest, now, span }) {
+  const most = nice(Math.max(0, ...series.flatMap(([, , key]) => points.map((point) => point[key] ?? 0))));
+  const x = (time) => Math.max(0, WIDTH * (1 - (now - time) / span)).toFixed(1);
+  const lines = series.map(([, kind, key]) => make("path", { class: kind, d: line(points, key, most, x) }));
+  const shaded = points.filter((point) => !point.isComplete).map(({ from, to }) => `M${x(from)} 0H${x(to)}V${HEIGHT}H${x(from)}z`);
+
+  const last = (key) => (latest?.[key] === undefined || !latest.isComplete ? "–" : say(latest[key]));
+  const entry = (kind, ...text) => make("li", { class: kind }, make("span", { class: "key", "aria-hidden": "true" }), ...text);
+  const legend = series.map(([name, kind, key]) => entry(kind, `${name} `, make("b", {}, last(key))));
+  const note = shaded.length ? make("span", { class: "incomplete" }, "shaded: incomplete, a node's counts are missing") : undefined;
+  const said = series.map(([name, , key]) => `${name} ${last(key)}`).join(", ");
   const half = make("line", { x1: 0, x2: WIDTH, y1: HEIGHT / 2, y2: HEIGHT / 2 });
   const picture = { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img" };
   fill(figure, [
@@ -170,25 +188,21 @@ export function drawChart(figure, title, say, series, span) {
       "div",
       { class: "plot" },
       make("span", { class: "most" }, say(most)),
-      make("svg", { ...picture, "aria-label": `${title} now: ${said}` }, half, ...lines),
+      make("svg", { ...picture, "aria-label": `${title} now: ${said}` }, make("path", { class: "shade", d: shaded.join("") }), half, ...lines),
     ),
-    make("p", { class: "axis" }, make("span", {}, `${count(span / 60, "minute")} ago`), make("span", {}, "now")),
+    make("p", { class: "axis" }, make("span", {}, `${count(span / 60, "minute")} ago`), note, make("span", {}, "now")),
   ]);
 }
 
-function line(points, most, span) {
+/** Joins only points that follow each other without a gap, and are both complete or both incomplete. */
+function line(points, key, most, x) {
   let path = "";
-  let pen = "M";
-  for (const [ago, value] of points) {
-    if (value === undefined) {
-      pen = "M";
-      continue;
-    }
-    const x = (WIDTH * (1 - ago / span)).toFixed(1);
-    path += `${pen}${x} ${(HEIGHT - 2 - (value / most) * (HEIGHT - 4)).toFixed(1)}`;
-    // A sample without neighbours would draw nothing.
-    if (pen === "M") path += "m-2 0h2";
-    pen = "L";
+  let before;
+  for (const { from, to, isComplete, [key]: value } of points.filter((point) => point[key] !== undefined)) {
+    const y = (HEIGHT - 2 - (value / most) * (HEIGHT - 4)).toFixed(1);
+    if (before?.isComplete !== isComplete || Math.abs(from - before.to) > 0.01) path += `M${x(from)} ${y}`;
+    path += `L${x(to)} ${y}`;
+    before = { to, isComplete };
   }
   return path || "M0 0";
 }
@@ -200,22 +214,29 @@ function nice(value) {
 }
 
 /** A row for the number of usable copies, then one for each node; height says the same as colour. */
-export function drawRing(nodes, ring, partitions, copies) {
-  if (!partitions?.partitions.length) return;
+export function drawRing(nodes, ring, partitions, copies, isLive) {
+  if (!partitions?.partitions.length) {
+    write(byId("ring-text"), nodes.length ? "The ring is not formed yet." : "");
+    for (const id of ["bands", "legend"]) fill(byId(id), []);
+    return;
+  }
   const total = partitions.partitions.length;
-  const lacking = copies.filter((one) => one < partitions.replicas).length;
+  const kind = (one) => (one >= partitions.replicas ? "whole" : one < partitions.quorum ? "none" : "some");
+  const [lacking, unavailable] = ["some", "none"].map((wanted) => copies.filter((one) => kind(one) === wanted).length);
   const moving = ring.change?.moving ?? [];
   const text = [
+    isLive ? "" : "At the last response:",
     `Epoch ${ring.epoch}: ${count(total, "partition")} with ${partitions.replicas === 1 ? "one replica" : `${partitions.replicas} replicas`} each.`,
-    lacking ? `${lacking} under-replicated.` : "All are fully replicated.",
+    unavailable ? `${unavailable} unavailable, because too few of their replicas respond.` : "",
+    lacking ? `${lacking} under-replicated.` : "",
+    lacking || unavailable ? "" : "All are fully replicated.",
     moving.length ? `${count(moving.length, "replica is", "replicas are")} moving to another node.` : "",
   ];
   write(byId("ring-text"), text.filter(Boolean).join(" "));
-  const kind = (one) => (one === partitions.replicas ? "whole" : one < partitions.quorum ? "none" : "some");
   const rows = [
     band(
-      "Copies",
-      `${total - lacking} of ${total}`,
+      "Available",
+      `${total - unavailable} of ${total}`,
       copies.map((one) => [kind(one), one / partitions.replicas]),
     ),
   ];
@@ -279,7 +300,7 @@ export function drawEvents(events) {
   );
 }
 
-export function drawKey(key, partition, rows) {
+export function drawKey(key, partition, rows, at) {
   const head = ["Node", "Zone", "Holds", "Latency"].map((name) => make("th", { scope: "col" }, name));
   const body = rows.map(([node, zone, held, took, tone]) =>
     make(
@@ -291,13 +312,15 @@ export function drawKey(key, partition, rows) {
       make("td", {}, took),
     ),
   );
-  byId("key-answer").replaceChildren(
-    make("p", {}, make("code", {}, key), ` is in partition ${partition}.`),
+  fill(byId("key-answer"), [
+    make("p", {}, make("code", {}, key), ` is in partition ${partition}. Its replicas at ${moment(at)}:`),
     make("table", {}, make("thead", {}, make("tr", {}, ...head)), make("tbody", {}, ...body)),
-  );
+  ]);
 }
 
 export const clock = (date) => date.toLocaleTimeString("en-GB");
+/** The time, with its day unless that is today. */
+export const moment = (date) => (date.toDateString() === new Date().toDateString() ? clock(date) : date.toLocaleString("en-GB"));
 
 export const perSecond = (value) => `${amount(value)}/s`;
 export const duration = (ms) => (ms < 1000 ? `${amount(ms)} ms` : `${amount(ms / 1000)} s`);

@@ -26,6 +26,9 @@ const FILES: [(&str, &str, &str); 7] = [
 ];
 const JAVASCRIPT_TYPE: &str = "text/javascript; charset=utf-8";
 
+/// The commands that the scripts suggest by themselves. `kvctl dashboard` sends each with the name of its cluster.
+pub const COMMANDS: [&str; 3] = ["kvctl backup DIRECTORY", "kvctl cluster status", "kvctl dashboard"];
+
 /// The Content-Security-Policy: same-origin resources only, no framing and no form submission.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
@@ -82,6 +85,8 @@ pub fn serve_file(path: &str, server: DashboardHost) -> Option<Response<Full<Byt
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     /// An XML namespace, which is never fetched.
@@ -111,6 +116,14 @@ mod tests {
         for name in files {
             assert!(serve_file(&format!("{DASHBOARD_PATH}{name}"), DashboardHost::Node).is_some(), "{name}");
         }
+    }
+
+    #[test]
+    fn all_suggested_commands_are_listed() {
+        let scripts = FILES.iter().filter(|(_, content_type, _)| *content_type == JAVASCRIPT_TYPE);
+        let commands = scripts.flat_map(|(_, _, text)| text.split("command(\"").skip(1));
+        let commands: BTreeSet<&str> = commands.filter_map(|rest| rest.split('"').next()).collect();
+        assert_eq!(commands, BTreeSet::from(COMMANDS));
     }
 
     fn is_file(word: &str, end: &str) -> bool {

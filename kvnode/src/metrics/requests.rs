@@ -16,6 +16,8 @@ use super::{Label, Labels, Operation};
 
 /// Lowest and one past the highest HTTP status that is counted.
 const STATUSES: std::ops::Range<u16> = 200..512;
+/// The statuses with which a token's request is refused, instead of being served.
+const REFUSALS: [u16; 3] = [401, 403, 429];
 /// Number of latency buckets. They double from 100 µs (a local read) to about 13 s.
 pub(crate) const LATENCY_BUCKETS: usize = 18;
 /// The index of the bucket for latencies above every bound.
@@ -40,6 +42,8 @@ pub(crate) struct RequestSnapshot {
     pub writes: u64,
     /// Reads and writes that returned a 5xx status.
     pub failed: u64,
+    /// Requests whose token was refused. They are neither reads nor writes.
+    pub refused: u64,
     /// Request count per latency bucket. The last is the overflow bucket.
     pub took: [u64; BUCKETS_WITH_OVERFLOW],
 }
@@ -65,6 +69,11 @@ impl RequestCounters {
         let column = usize::from(status.saturating_sub(STATUSES.start));
         if let Some(count) = self.counts.get(operation as usize * STATUSES.len() + column) {
             count.fetch_add(1, Ordering::Relaxed);
+        }
+
+        // A refusal is delayed on purpose, so its duration says nothing about the cluster.
+        if REFUSALS.contains(&status) {
+            return;
         }
 
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
@@ -103,6 +112,7 @@ impl RequestCounters {
             reads: ok_reads + failed_reads,
             writes: ok_writes + failed_writes,
             failed: failed_reads + failed_writes,
+            refused: 0,
             took: [0; BUCKETS_WITH_OVERFLOW],
         };
 
@@ -115,7 +125,9 @@ impl RequestCounters {
             for (status, count) in self.counts_of(operation) {
                 // A batch that ran counts as its individual operations, with which the snapshot was initialized.
                 let is_counted_by_item = operation == Operation::Batch && status == 200;
-                if !is_counted_by_item {
+                if REFUSALS.contains(&status) {
+                    snapshot.refused += count;
+                } else if !is_counted_by_item {
                     *requests += count;
                 }
                 if status >= 500 {
@@ -159,7 +171,7 @@ impl Collector for RequestCounters {
         }
 
         let name = "http_request_duration_seconds";
-        let help = "Time from the request headers to the response.";
+        let help = "Time from the request headers to the response, unless the token was refused.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for operation in Operation::ALL {
             let counts = self.latency_buckets[operation as usize].each_ref().map(|count| count.load(Ordering::Relaxed));

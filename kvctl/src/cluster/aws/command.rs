@@ -17,6 +17,7 @@ use super::engine::{sdk, terraform};
 use super::state::{AwsCommand, SecretUse, has_record, in_transaction, resolve_current};
 use super::up::repair_only;
 use crate::cluster::aws_target::{read_network, saved_spec_file};
+use crate::cluster::health::status::ClusterAssessment;
 use crate::cluster::lifecycle::{certificates, partitions};
 use crate::cluster::options::{
     AdoptOptions, DownOptions, PlanOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
@@ -188,6 +189,16 @@ pub(crate) async fn status(session: &Session, request: &ClusterRequest) -> Resul
         super::status::report::run(session, &target).await
     };
     with_end_event(session, Box::pin(command)).await
+}
+
+/// Assesses the nodes as [`status`] does, without printing a report. Returns `None` if the cluster has no instance.
+pub(crate) async fn assess(
+    session: &Session,
+    request: &ClusterRequest,
+) -> Result<Option<ClusterAssessment>, CommandError> {
+    // Loading the shared state would change the state directory, which a command that is running may hold.
+    let target = Box::pin(place_in_vpc(session, resolve(session, request)?, PlacementPurpose::Inspect)).await?;
+    Box::pin(super::status::report::assess_nodes(session, &target)).await
 }
 
 /// Returns the network in the cluster's state, which any operator may have changed last.

@@ -139,7 +139,8 @@ async fn delete_resources<E: RemovalEngine>(
             return Err(CommandError::new(Exit::Partial, message).hint(format!("to continue: {}", E::COMMAND)));
         }
 
-        deleted += Box::pin(apply_plan(command, connected, &left.plan, engine.time_left(), E::COMMAND)).await?;
+        deleted +=
+            Box::pin(apply_plan(command, connected, &left.plan, engine.time_left(), E::COMMAND)).await?.done.len();
         left = Box::pin(ClusterRemoval::plan(command.target, connected, delete_data, stage)).await?;
     }
     Ok(Deletion { deleted, kept: left })

@@ -24,7 +24,7 @@ pub(super) use account::connection::resolve;
 pub(super) use account::daemon_record::recorded_settings;
 pub(super) use account::markers::load_unfinished;
 pub(super) use account::placement::suggest_network;
-pub(super) use command::{adopt, down, plan, recorded_network, status, terraform_step as terraform, up};
+pub(super) use command::{adopt, assess, down, plan, recorded_network, status, terraform_step as terraform, up};
 pub(crate) use engine::terraform::preview::plan as terraform_preview;
 pub(super) use infra::provider::aws::configured_region;
 pub(super) use list::{clusters, discover};

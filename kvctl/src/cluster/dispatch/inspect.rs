@@ -71,7 +71,11 @@ pub(super) fn require_admin_token(session: &Session, target: &Target) -> Result<
 /// Returns what this machine knows to be unfinished in a cluster. `None` if it cannot load the cluster.
 pub(super) fn load_unfinished(session: &Session, target: &Target) -> Option<Unfinished> {
     let dir = inspect(session, target).ok()?.dir;
-    Some(if target.provider().ok()? == Provider::Aws { aws::load_unfinished(&dir) } else { Unfinished::load(&dir) })
+    Some(unfinished_in(&dir, target.provider().ok()?))
+}
+
+pub(super) fn unfinished_in(dir: &ClusterDir, provider: Provider) -> Unfinished {
+    if provider == Provider::Aws { aws::load_unfinished(dir) } else { Unfinished::load(dir) }
 }
 
 /// Warns of the unfinished work that a preview does not show.

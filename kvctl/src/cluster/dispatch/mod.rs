@@ -8,6 +8,7 @@
 
 mod arguments;
 mod catalog;
+mod dashboard;
 mod handle;
 mod inspect;
 mod lifecycle;
@@ -21,6 +22,7 @@ mod unused_input;
 
 pub(crate) use arguments::ClusterArguments;
 pub(crate) use catalog::{list, list_with_provider, rebuild_context, run_doctor_checks};
+pub(crate) use dashboard::DashboardManager;
 pub(crate) use handle::{ClusterHandle, ClusterNode, CredentialChange, SyncedCluster, refresh_credentials};
 pub(crate) use inspect::{cluster_dir, find_lock_holder, warn_of_unfinished};
 pub(crate) use lifecycle::{adopt, down, plan, restore_session, share, specification, status, terraform, up};

@@ -107,7 +107,7 @@ async fn assess_views(views: Vec<EndpointView>) -> Result<HealthSurvey, Error> {
 }
 
 /// Fetches the nodes' views, best first: latest ring, then most peers, then oldest process (it has the most events).
-/// Nodes that fail are left out. If all fail, the last error is returned.
+/// Nodes that fail are left out. If all fail, the last error is returned, unless a node has refused the token.
 async fn fetch_views(clients: Vec<Client>) -> Result<Vec<EndpointView>, Error> {
     let requests =
         clients.into_iter().map(|client| async move { Ok(EndpointView { cluster: client.cluster().await?, client }) });
@@ -118,12 +118,18 @@ async fn fetch_views(clients: Vec<Client>) -> Result<Vec<EndpointView>, Error> {
             // Several endpoints may lead to the same node.
             Ok(view) if views.iter().any(|known| known.cluster.this_node.id == view.cluster.this_node.id) => {}
             Ok(view) => views.push(view),
+            Err(_) if is_token_refusal(&last_error) => {}
             Err(error) => last_error = error,
         }
     }
 
     sort_best_first(&mut views);
     if views.is_empty() { Err(last_error) } else { Ok(views) }
+}
+
+/// Such a response says nothing about the cluster's health.
+pub(crate) fn is_token_refusal(error: &Error) -> bool {
+    error.problem().is_some_and(|problem| matches!(problem.status, 401 | 403))
 }
 
 fn sort_best_first(views: &mut [EndpointView]) {

@@ -25,7 +25,9 @@ impl ClusterAssessment {
 
             let is_away = matches!(condition.kind, ConditionKind::NodeDown | ConditionKind::NodeUnreachable);
             let Some(Ok(node)) = condition.node.as_deref().map(str::parse::<NodeName>) else { continue };
-            if is_away && is_admitted && can_start(&node) {
+            if is_away && let Some(advice) = unfinished.advice_for_rolled_node(&node) {
+                condition.advice = advice;
+            } else if is_away && is_admitted && can_start(&node) {
                 condition.advice =
                     Advice { action: format!("start {node}"), commands: vec![format!("kvctl node start {node}")] };
             }

@@ -118,7 +118,7 @@ pub(crate) struct ClusterAssessment {
     replicas: usize,
     change: Option<RingChangeDocument>,
     /// Whether this machine has the cluster's state directory.
-    is_managed: bool,
+    pub(super) is_managed: bool,
     /// The advice if no node responds because certificates have expired.
     pub(crate) expiry_advice: Option<String>,
     pub(super) unfinished: Unfinished,
@@ -362,18 +362,22 @@ impl ClusterAssessment {
     }
 
     /// Renders advice, with its commands only if they work from this machine.
-    pub(crate) fn format_advice(&self, Advice { action, commands }: &Advice) -> String {
+    pub(crate) fn format_advice(&self, advice: &Advice) -> String {
+        let Advice { action, commands } = self.usable_advice(advice);
+        if commands.is_empty() { action } else { format!("{action}: {}", commands.join("; then ")) }
+    }
+
+    /// Replaces commands that do not work from this machine by the places where they do.
+    pub(super) fn usable_advice(&self, advice: &Advice) -> Advice {
         let needs_state_dir = |command: &String| {
             let Some((_program, arguments)) = command.split_once(' ') else { return false };
             COMMANDS_NEEDING_STATE.iter().any(|subcommand| arguments.starts_with(subcommand))
         };
-        match &commands[..] {
-            [] => action.clone(),
-            _ if !self.is_managed && commands.iter().any(needs_state_dir) => {
-                format!("{action} (on its host, with Compose or Helm, or from the machine that made the cluster)")
-            }
-            _ => format!("{action}: {}", commands.join("; then ")),
+        if self.is_managed || !advice.commands.iter().any(needs_state_dir) {
+            return advice.clone();
         }
+        let places = "on its host, with Compose or Helm, or from the machine that made the cluster";
+        Advice { action: format!("{} ({places})", advice.action), commands: Vec::new() }
     }
 }
 

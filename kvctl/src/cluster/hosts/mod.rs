@@ -27,6 +27,7 @@ use infra::topology::ClusterName;
 
 use super::options::{DownOptions, PlanOptions, UpOptions};
 use super::request::ClusterRequest;
+use crate::cluster::health::status::ClusterAssessment;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::provider::hosts::cluster_state;
@@ -72,6 +73,13 @@ pub(super) async fn down(
     down: &DownOptions,
 ) -> Result<Exit, CommandError> {
     down::run(session, &resolve(session, request)?, down).await
+}
+
+/// Assesses a cluster whose tunnels are open, without printing anything.
+pub(super) async fn assess(session: &Session, request: &ClusterRequest) -> Result<ClusterAssessment, CommandError> {
+    let target = resolve(session, request)?;
+    let (assessment, _) = status::assess(&observation::ssh_client(session, &target)?, &target).await?;
+    Ok(assessment)
 }
 
 /// Runs `cluster status` for a cluster on existing hosts.

@@ -13,7 +13,7 @@ mod report;
 mod target;
 mod up;
 
-use super::health::status::verdict_exit_code;
+use super::health::status::{ClusterAssessment, verdict_exit_code};
 use super::request::ClusterRequest;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -28,6 +28,12 @@ pub(super) use target::{
     ansible_inventory, count_nodes, desired_layout, load_existing, process_records, recorded_settings,
 };
 pub(super) use up::run as up;
+
+/// Assesses a local cluster, without printing anything.
+pub(super) async fn assess(session: &Session, request: &ClusterRequest) -> Result<ClusterAssessment, CommandError> {
+    let (dir, saved, topology) = load_existing(session, request)?;
+    checks::assess(&dir, &saved, &topology).await
+}
 
 /// Runs `cluster status` for a local cluster.
 pub(super) async fn status(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {

@@ -78,6 +78,10 @@ impl SavedRoll {
         Self { kind, journal }
     }
 
+    pub(super) fn resume_command(&self) -> &'static str {
+        if self.kind == RollKind::Replacement { "kvctl cluster up" } else { "kvctl rolling-restart --resume" }
+    }
+
     pub(super) fn progress(&self) -> String {
         let RollJournal { done, left, .. } = &self.journal;
         format!("{} of {} nodes are done", done.len(), done.len() + left.len())

@@ -2,10 +2,12 @@
 //!
 //! A notice is only a warning, and changes no exit code.
 
+use infra::topology::NodeName;
+use kvnode_api::types::Advice;
 use serde::Serialize;
 
 use super::admission::{Operation, admit};
-use super::markers::{RollKind, Unfinished};
+use super::markers::Unfinished;
 use crate::cluster::health::check::{CheckGrade, DoctorCheck};
 use crate::rolling::reason::format_nodes;
 use crate::runner::rolling::journal_file::UnfinishedRoll;
@@ -61,9 +63,18 @@ impl Unfinished {
             journal.begun,
             roll.progress()
         );
-        let resume = if roll.kind == RollKind::Replacement { "cluster up" } else { "rolling-restart --resume" };
-        let advice = format!("to continue it: kvctl {resume}; to give it up: kvctl rolling-restart --abandon");
+        let advice =
+            format!("to continue it: {}; to give it up: kvctl rolling-restart --abandon", roll.resume_command());
         Some(UnfinishedRoll { begun: Some(journal.begun), done: journal.done, left: journal.left, summary, advice })
+    }
+
+    /// Returns the advice for a node that is down because a roll is restarting it.
+    pub(crate) fn advice_for_rolled_node(&self, node: &NodeName) -> Option<Advice> {
+        let roll = self.saved_roll()?;
+        roll.journal.batch.as_ref()?.nodes.iter().any(|it| it.node == *node).then(|| Advice {
+            action: format!("wait for the rolling restart to bring {node} back; if it was interrupted, continue it"),
+            commands: vec![roll.resume_command().to_owned()],
+        })
     }
 
     pub(super) fn notices(&self) -> Vec<Notice> {

@@ -27,12 +27,16 @@ pub(super) struct DashboardProcess {
 
 impl DashboardProcess {
     pub(super) fn start(local: &LocalTestCluster) -> Self {
-        let mut command = local.command("dashboard -o json");
+        Self::start_with(local, "")
+    }
+
+    pub(super) fn start_with(local: &LocalTestCluster, arguments: &str) -> Self {
+        let mut command = local.command(format!("dashboard -o json {arguments}").trim_end());
         let mut child = command.stdout(Stdio::piped()).spawn().expect("kvctl runs");
         let mut line = String::new();
         BufReader::new(child.stdout.take().expect("piped")).read_line(&mut line).expect("it tells its address");
         let reported: Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line}"));
-        assert_eq!(reported["cluster"], "local");
+        assert!(reported["cluster"] == "local" || !arguments.is_empty(), "{reported}");
         Self { child, link: reported["url"].as_str().expect("an address").to_owned() }
     }
 
@@ -114,6 +118,12 @@ fn dashboard_requires_cookie_and_proxies_only_status_reads() {
 
     local.kill([&local.pids()["a1"]]);
     assert_eq!((answering(), json("/v1/ring")["replicas"].as_u64()), (3, Some(3)), "another node reports the ring");
+
+    eventually("the advice is that of the status", || {
+        let conditions =
+            [json("/looks.json")["health"]["conditions"].take(), local.json(10, "cluster status")["conditions"].take()];
+        conditions.iter().all(|conditions| conditions[0]["advice"]["commands"][0] == "kvctl node start a1")
+    });
 
     let pid = Pid::from_raw(i32::try_from(dashboard.child.id()).expect("a pid"));
     kill(pid, Signal::SIGINT).expect("it runs");

@@ -127,7 +127,7 @@ pub struct LoadDocument {
     pub now_micros: u64,
     /// Upper bounds of the latency buckets in `took`, in microseconds; the last bucket has no bound.
     pub bounds_micros: Vec<u64>,
-    /// One sample every ten seconds, oldest first.
+    /// One sample every ten seconds, oldest first, and one at the time of this response.
     pub points: Vec<LoadPoint>,
 }
 
@@ -143,6 +143,9 @@ pub struct LoadPoint {
     pub writes: u64,
     /// Reads and writes that failed with a 5xx status.
     pub failed: u64,
+    /// Requests that got 401, 403 or 429. They are not among the reads, the writes or the latencies.
+    #[serde(default)]
+    pub refused: u64,
     /// Number of requests in each latency bucket of `bounds_micros`; the last entry counts all slower requests.
     pub took: Vec<u64>,
 }

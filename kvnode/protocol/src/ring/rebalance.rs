@@ -52,14 +52,25 @@ pub fn plan(ring: &RingEpoch, options: &RebalanceNodeChanges) -> Result<Rebalanc
         partitions.insert(node.id, (before, after));
     }
 
-    let new_replica_count =
-        |(row, desired): (&[u16], &[u16])| desired.iter().filter(|cell| !row.contains(cell)).count();
-    let moves = draft.table.rows().zip(target.rows()).map(new_replica_count).sum();
+    let moves = count_moves(&draft.table, &target);
 
     // The plan warns if the ring survives the loss of any zone now, but would not afterwards.
     let survives_any_zone = find_critical_zone(&draft.nodes, &draft.table).is_none();
     let newly_critical_zone = if survives_any_zone { find_critical_zone(&draft.nodes, &target).cloned() } else { None };
     Ok(RebalancePlan { moves, partitions, loses: newly_critical_zone })
+}
+
+/// Returns the number of replicas that will move after those that are moving now.
+#[must_use]
+pub fn later_moves(ring: &RingEpoch) -> usize {
+    let draft = ring.draft();
+    let all = target_table(draft).map_or(0, |target| count_moves(&draft.table, &target));
+    all.saturating_sub(current_moves(ring).len())
+}
+
+fn count_moves(table: &AssignmentTable, target: &AssignmentTable) -> usize {
+    let new_replicas = |(row, desired): (&[u16], &[u16])| desired.iter().filter(|cell| !row.contains(cell)).count();
+    table.rows().zip(target.rows()).map(new_replicas).sum()
 }
 
 /// Returns the epoch that starts a rebalance, including its first moves.

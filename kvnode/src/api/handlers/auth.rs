@@ -128,7 +128,7 @@ impl AccessPolicy {
 
         let tokens = tokens.load();
         let Some(position) = tokens.position_of(presented) else {
-            return Err(not_authenticated("the token is not one of this node's", INVALID_TOKEN_CHALLENGE));
+            return Err(not_authenticated("the token is unknown, or has been revoked", INVALID_TOKEN_CHALLENGE));
         };
 
         let token = &tokens.all()[position];

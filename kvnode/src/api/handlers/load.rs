@@ -23,10 +23,11 @@ pub(super) fn load<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpRe
     query::reject_parameters(parts.uri.query())?;
     let now_micros = clock::wall_micros();
     let point = |sample: RequestSnapshot| {
-        let RequestSnapshot { at_micros, reads, writes, failed, took } = sample;
-        LoadPoint { at_micros, reads, writes, failed, took: took.to_vec() }
+        let RequestSnapshot { at_micros, reads, writes, failed, refused, took } = sample;
+        LoadPoint { at_micros, reads, writes, failed, refused, took: took.to_vec() }
     };
-    let points = api.shared.metrics.past().into_iter().map(point).collect();
+    let metrics = &api.shared.metrics;
+    let points = metrics.past().into_iter().chain([metrics.present(now_micros)]).map(point).collect();
     let bounds_micros = (0..LATENCY_BUCKETS).map(bucket_bound_micros).collect();
     Ok(json(StatusCode::OK, &LoadDocument { now_micros, bounds_micros, points }))
 }

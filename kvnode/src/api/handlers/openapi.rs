@@ -116,6 +116,9 @@ pub(super) struct Conditions {
     /// The value must have one of these ETags; otherwise the status is 412
     #[param(rename = "If-Match", nullable = false)]
     if_match: Option<String>,
+    /// `lease`: reads a lock ahead of the token's other requests; a value of over 16 KiB gets 413
+    #[param(rename = "Kv-Priority", nullable = false)]
+    kv_priority: Option<String>,
 }
 
 /// The query parameter that only writes accept.

@@ -15,7 +15,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Body;
-use kvnode_api::headers::{KV_PRIORITY, KV_REPLICA, KV_TIME};
+use kvnode_api::headers::{KV_REPLICA, KV_TIME};
 use tracing::field::display;
 
 use super::action::ApiAction;
@@ -24,7 +24,7 @@ pub(crate) use super::state::Api;
 use super::{batch, cluster, conditional, events, health, kv, list, load, probes, relay, repair, ring, scope, ui};
 use crate::admission::{AdmissionRefusal, AdmissionTicket, OPERATION_WORK, RequestCost, TokenAccount};
 use crate::api::body::RequestBody;
-use crate::api::limits::{DEFAULT_TIMEOUT, REQUEST_OVERHEAD_BYTES, UNREAD_TIMEOUT};
+use crate::api::limits::{DEFAULT_TIMEOUT, MAX_LEASE_BYTES, REQUEST_OVERHEAD_BYTES, UNREAD_TIMEOUT};
 use crate::api::outbox::OutboxFull;
 use crate::api::problem::{ApiError, NOT_AUTHENTICATED, OVERLOADED, RATE_LIMITED};
 pub(crate) use crate::api::response::HttpResponse;
@@ -42,8 +42,6 @@ const REFUSAL_DELAY: Duration = Duration::from_millis(25);
 const VIEW_BYTES: usize = 1 << 20;
 /// The work of a cluster view, which examines every partition even if its response is short.
 const VIEW_WORK: usize = 16 * OPERATION_WORK;
-/// The largest value that is written with the priority of a lease.
-const MAX_LEASE_BYTES: u64 = 16 * 1024;
 
 /// The admission state of an authorized request.
 struct Caller {
@@ -388,12 +386,16 @@ impl<S: NodeService> Api<S> {
     }
 }
 
-/// Whether a request asks for the priority of a lease, and has the shape of a renewal or release.
+/// Whether a request asks for the priority of a lease, and has the shape of a renewal, a release or the read before one.
 fn is_lease_request(action: ApiAction, parts: &Parts, body_bytes: Option<u64>) -> bool {
-    matches!(action, ApiAction::Write | ApiAction::Delete)
-        && parts.headers.contains_key(header::IF_MATCH)
-        && parts.headers.get(KV_PRIORITY).is_some_and(|value| value == "lease")
-        && body_bytes.is_some_and(|bytes| bytes <= MAX_LEASE_BYTES)
+    let is_small_replacement =
+        || parts.headers.contains_key(header::IF_MATCH) && body_bytes.is_some_and(|it| it <= MAX_LEASE_BYTES as u64);
+    kv::asks_for_lease_priority(parts)
+        && match action {
+            ApiAction::Get => true,
+            ApiAction::Write | ApiAction::Delete => is_small_replacement(),
+            _ => false,
+        }
 }
 
 fn may_have_idempotency_key(action: ApiAction, role: Role, parts: &Parts) -> bool {

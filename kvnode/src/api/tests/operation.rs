@@ -22,7 +22,7 @@ async fn roles_are_enforced() {
     check("GET /v1/kv/a", "", none, plain).await;
     check("GET /v1/kv/a", "Basic abc", none, plain).await;
     check("GET /metrics", "", none, plain).await;
-    let bad = "401 not-authenticated NotApplied: the token is not one of this node's";
+    let bad = "401 not-authenticated NotApplied: the token is unknown, or has been revoked";
     check("GET /v1/kv/a", "Bearer kv_admin_guess", bad, "Bearer realm=\"kvstore\", error=\"invalid_token\"").await;
     let scope = |role: &str| format!("Bearer realm=\"kvstore\", error=\"insufficient_scope\", scope=\"{role}\"");
     let read = format!("bearer {}", token(Role::Read));

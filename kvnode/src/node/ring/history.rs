@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 use protocol::id::{EpochNumber, NodeName};
 use protocol::ring::epoch::{EpochKind, NodeState, RingEpoch, RingNode};
+use protocol::ring::rebalance;
 
 use super::state::RingState;
 use crate::node::admin::EpochView;
@@ -68,7 +69,10 @@ fn describe(before: Option<&RingEpoch>, ring: &RingEpoch) -> String {
             list_names(&lost)
         );
     }
-    let Some(before) = before else { return format!("first known ring: {} nodes", ring.nodes().len()) };
+    let Some(before) = before else {
+        let moves = describe_new_moves(ring).map(|moves| format!("; {moves}")).unwrap_or_default();
+        return format!("first known ring: {} nodes{moves}", ring.nodes().len());
+    };
 
     let mut parts = describe_node_changes(before, ring);
     parts.extend(describe_change_progress(before, ring));
@@ -117,9 +121,7 @@ fn describe_node_changes(before: &RingEpoch, ring: &RingEpoch) -> Vec<String> {
 /// Describes the start, abort or completion of a ring change, if `ring` is the epoch in which that happens.
 fn describe_change_progress(before: &RingEpoch, ring: &RingEpoch) -> Option<String> {
     match ring.rebalance() {
-        Some(rebalance) if rebalance.since == ring.number() => {
-            Some(format!("{} partitions begin to move", rebalance.moves.len()))
-        }
+        Some(rebalance) if rebalance.since == ring.number() => describe_new_moves(ring),
         // `is_held` stays set in the epochs after an abort, but only the aborting epoch has a new `change` record.
         Some(rebalance) if rebalance.is_held && before.change() != ring.change() => {
             Some("rebalance aborted".to_owned())
@@ -127,6 +129,15 @@ fn describe_change_progress(before: &RingEpoch, ring: &RingEpoch) -> Option<Stri
         _ if before.change().is_some() && ring.change().is_none() => Some("ring change complete".to_owned()),
         _ => None,
     }
+}
+
+/// Describes the moves that begin in this epoch. The dashboard takes the total of a ring change from these words.
+fn describe_new_moves(ring: &RingEpoch) -> Option<String> {
+    let count = ring.rebalance().filter(|rebalance| rebalance.since == ring.number())?.moves.len();
+    Some(match rebalance::later_moves(ring) {
+        0 => format!("{count} partitions begin to move"),
+        later => format!("{count} partitions begin to move, and {later} follow"),
+    })
 }
 
 fn encode(epochs: &[EpochView]) -> Bytes {
@@ -166,7 +177,7 @@ fn decode(stored: Bytes) -> Option<Vec<EpochView>> {
 mod tests {
     use super::*;
     use protocol::id::NodeId;
-    use protocol::ring::rebalance::{self, RebalanceNodeChanges};
+    use protocol::ring::rebalance::RebalanceNodeChanges;
     use protocol::ring::replacement::{self, EpochAuthor};
     use protocol::ring::samples::{epoch, node};
 

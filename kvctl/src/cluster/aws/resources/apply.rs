@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use infra::apply::{self, ApplyClock, ApplyEvent, ApplyOutcome};
 use infra::plan::Plan;
-use infra::provider::ResourceIds;
 use infra::resource::Kind;
 use kvnode_runtime::clock;
 use parking_lot::Mutex;
@@ -89,7 +88,7 @@ impl ApplyDisplay<'_> {
     }
 }
 
-/// Applies a plan under the lock, and returns the number of its steps.
+/// Applies a plan under the lock.
 ///
 /// # Errors
 /// The plan was not completed. The error advises the command line `resume`.
@@ -99,23 +98,8 @@ pub(crate) async fn apply_plan(
     plan: &Plan,
     timeout: Duration,
     resume: &str,
-) -> Result<usize, CommandError> {
-    let outcome =
-        Box::pin(apply_plan_with_wait_flag(command, connected, plan, timeout, resume, &AtomicBool::default())).await;
-    Ok(outcome?.done.len())
-}
-
-/// Like [`apply_plan`], but returns the ids of the resources.
-pub(crate) async fn apply_plan_for_ids(
-    command: AwsCommand<'_>,
-    connected: &AwsConnection,
-    plan: &Plan,
-    timeout: Duration,
-    resume: &str,
-) -> Result<ResourceIds, CommandError> {
-    let outcome =
-        Box::pin(apply_plan_with_wait_flag(command, connected, plan, timeout, resume, &AtomicBool::default())).await;
-    Ok(outcome?.ids)
+) -> Result<ApplyOutcome, CommandError> {
+    Box::pin(apply_plan_with_wait_flag(command, connected, plan, timeout, resume, &AtomicBool::default())).await
 }
 
 /// Like [`apply_plan`], but sets `awaits_targets` while the only work left is to wait for healthy targets.

@@ -51,7 +51,7 @@ async fn assess_through(nodes: &ResponsiveNodes, target: &AwsTarget) -> Result<C
     let clients = nodes.tunnels.clients(&target.dir, REQUEST_TIMEOUT)?;
     let mut survey = match health::survey_nodes(clients.all().map(|(_, client)| client.clone()).collect()).await {
         // A node that refuses this machine's token says nothing about its health.
-        Err(error) if error.problem().is_some_and(|it| matches!(it.status, 401 | 403)) => return Err(error.into()),
+        Err(error) if health::is_token_refusal(&error) => return Err(error.into()),
         survey => survey,
     };
 

@@ -213,7 +213,7 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
 
     let mut status = status_of_resources(target, &rows, &observation, &maintenance)?;
     let mut unfinished = load_unfinished(&target.dir);
-    let is_intact = |node: &NodeName| observed.can_serve(node) && !maintenance.is_broken(node);
+    let is_intact = |node: &NodeName| is_intact(observed, &maintenance, node);
     if is_absent(observed) {
         // The mark outlasts a complete `down`.
         unfinished.repairs.is_down = false;
@@ -249,6 +249,22 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     nodes.iter().for_each(|nodes| nodes.warn_of_single_copy(session));
     unfinished.warn(session);
     Ok(status.verdict.exit)
+}
+
+/// Returns only the nodes' part of the status. Returns `None` if the cluster has no instance.
+pub(crate) async fn assess_nodes(
+    session: &Session,
+    target: &AwsTarget,
+) -> Result<Option<ClusterAssessment>, CommandError> {
+    let mut connected = target.connect_without_binary(session).await?;
+    let observed = plan_ignoring_release(target, &mut connected).await?.observed;
+    let maintenance = read_maintenance(target, &connected, &observed).await;
+    Box::pin(health::assess(session, target, |node| is_intact(&observed, &maintenance, node))).await
+}
+
+/// Whether AWS shows no fault of the node's instance or volume.
+fn is_intact(observed: &ObservedCluster, maintenance: &MaintenanceReport, node: &NodeName) -> bool {
+    observed.can_serve(node) && !maintenance.is_broken(node)
 }
 
 /// Returns the verdict and the reasons that follow from the resources alone, before the nodes are asked.

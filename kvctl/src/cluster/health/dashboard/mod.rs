@@ -1,9 +1,10 @@
 //! Serves the nodes' `/ui/` dashboard on a loopback port, using the CA and the token of the context.
 //!
 //! The browser needs neither: it exchanges the printed link for a cookie, and kvctl queries the nodes. `auth`
-//! authorises requests and `responses` serves them. It is read-only.
+//! authorises requests, `responses` serves them, and `observer` assesses the cluster. It is read-only.
 
 mod auth;
+mod observer;
 mod responses;
 
 use std::convert::Infallible;
@@ -21,14 +22,12 @@ use kvnode_runtime::clock;
 use tokio::net::{TcpListener, TcpStream};
 
 use self::auth::DashboardAuth;
-use self::responses::DashboardBackend;
-use crate::cluster::health::endpoints::EndpointTracker;
+use self::observer::ClusterObserver;
+pub(crate) use self::observer::{ClusterManager, ManagedState};
 use crate::context::ClusterContext;
 use crate::error::CommandError;
 use crate::session::Session;
 
-/// Timeout per node. The dashboard polls every two seconds, and a hung node must not delay the others for long.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent connections. A browser opens six.
 const MAX_CONNECTIONS: usize = 32;
 
@@ -43,10 +42,11 @@ pub(crate) async fn run(
     session: &Session,
     name: String,
     context: ClusterContext,
+    manager: Option<&dyn ClusterManager>,
     port: Option<u16>,
     ready: impl FnOnce(&str, &str) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let cluster = DashboardBackend::new(name, EndpointTracker::new(session, context, REQUEST_TIMEOUT)?);
+    let cluster = ClusterObserver::new(session, name, context, manager)?;
     let any_free_port = 0;
     let desired = SocketAddr::from((Ipv4Addr::LOCALHOST, port.unwrap_or(any_free_port)));
     let bound = TcpListener::bind(desired).await.and_then(|listener| Ok((listener.local_addr()?, listener)));
@@ -56,13 +56,15 @@ pub(crate) async fn run(
 
     let auth = DashboardAuth::new(address.port());
     let link_created_at = clock::monotonic_now();
-    ready(cluster.name(), &auth.link())?;
+    ready(&cluster.name, &auth.link())?;
 
     // From here on, Ctrl-C ends the loop below instead of aborting the process.
     session.interruption.end_orderly();
     let mut connections = FuturesUnordered::new();
+    let mut advising = std::pin::pin!(cluster.fetch_advice());
     loop {
         tokio::select! {
+            never = &mut advising => match never {},
             () = session.interruption.wait() => return Ok(()),
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => connections.push(serve(stream, &auth, &cluster, link_created_at)),
@@ -74,7 +76,7 @@ pub(crate) async fn run(
     }
 }
 
-async fn serve(stream: TcpStream, auth: &DashboardAuth, cluster: &DashboardBackend<'_>, link_created_at: Instant) {
+async fn serve(stream: TcpStream, auth: &DashboardAuth, cluster: &ClusterObserver<'_>, link_created_at: Instant) {
     let service = service_fn(|request: Request<Incoming>| async move {
         Ok::<_, Infallible>(match auth.authorize(&request, link_created_at.elapsed()) {
             Ok(route) => cluster.respond(route).await,

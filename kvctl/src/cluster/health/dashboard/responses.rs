@@ -8,13 +8,12 @@ use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Bytes;
 use kvclient::{Client, Error, Options};
-use kvnode_api::types::ClusterDocument;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::auth::{DashboardRoute, RejectedRequest};
-use crate::cluster::health::endpoints::EndpointTracker;
-use crate::cluster::health::{self, EndpointView, HealthSurvey, relay};
+use super::observer::ClusterObserver;
+use crate::cluster::health::relay;
 
 pub(super) type DashboardResponse = Response<Full<Bytes>>;
 
@@ -23,29 +22,7 @@ pub(super) type DashboardResponse = Response<Full<Bytes>>;
 const SIGN_IN_PAGE: &str = "<!doctype html><html lang=\"en\"><title>kvstore</title>\
                         <meta http-equiv=\"refresh\" content=\"0; url=ui/\"><a href=\"ui/\">the cluster</a></html>";
 
-/// The cluster that the dashboard shows.
-pub(super) struct DashboardBackend<'a> {
-    name: String,
-    endpoints: EndpointTracker<'a>,
-}
-
-/// One node's view and metrics.
-#[derive(Serialize)]
-struct NodeViewWithMetrics<'a> {
-    endpoint: &'a str,
-    cluster: &'a ClusterDocument,
-    metrics: Option<String>,
-}
-
-impl<'a> DashboardBackend<'a> {
-    pub(super) fn new(name: String, endpoints: EndpointTracker<'a>) -> Self {
-        Self { name, endpoints }
-    }
-
-    pub(super) fn name(&self) -> &str {
-        &self.name
-    }
-
+impl ClusterObserver<'_> {
     pub(super) async fn respond(&self, route: DashboardRoute) -> DashboardResponse {
         let client = self.client_for(&route).await;
 
@@ -54,7 +31,7 @@ impl<'a> DashboardBackend<'a> {
             DashboardRoute::File(path) => {
                 kvnode_dashboard::serve_file(&path, kvnode_dashboard::DashboardHost::Kvctl).unwrap_or_default()
             }
-            DashboardRoute::Observations => json_response(StatusCode::OK, &self.observations().await),
+            DashboardRoute::Observations => json_response(StatusCode::OK, &self.observe().await),
             DashboardRoute::Loads => {
                 // The dashboard shows the loads that are available, so nodes that do not respond are left out.
                 let views = self.survey().await.map(|survey| survey.views).unwrap_or_default();
@@ -84,28 +61,6 @@ impl<'a> DashboardBackend<'a> {
         }
         client
     }
-
-    /// Fetches the cluster's health, and updates the endpoints from it.
-    async fn survey(&self) -> Result<HealthSurvey, Error> {
-        let survey = health::survey(&self.endpoints.client()).await?;
-        self.endpoints.follow(&survey.health);
-        Ok(survey)
-    }
-
-    /// Returns the cluster's health, and under the key `looks` one observation for each node that responds.
-    async fn observations(&self) -> Value {
-        match self.survey().await {
-            Ok(HealthSurvey { health, views, .. }) => {
-                json!({ "name": self.name, "health": health, "looks": join_all(views.iter().map(observe)).await })
-            }
-            Err(error) => json!({ "name": self.name, "error": error.to_string(), "looks": [] }),
-        }
-    }
-}
-
-async fn observe(EndpointView { client, cluster }: &EndpointView) -> NodeViewWithMetrics<'_> {
-    let endpoint = client.endpoints().first().map_or("", String::as_str);
-    NodeViewWithMetrics { endpoint, cluster, metrics: client.metrics().await.ok() }
 }
 
 fn sign_in_response(cookie: &str) -> DashboardResponse {

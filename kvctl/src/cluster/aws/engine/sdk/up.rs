@@ -237,7 +237,7 @@ impl Engine for SdkEngine<'_> {
         let hint =
             "all other changes are complete; to keep a managed policy, add it to `node_policies` in cluster.yaml";
         let applied = apply_plan(self.command, &self.connected, remaining, self.timeout(), UP_COMMAND).await;
-        let steps = applied.map_err(|error| error.hint(hint))?;
+        let steps = applied.map_err(|error| error.hint(hint))?.done.len();
         self.steps_done.update(|done| done + steps);
         Ok(())
     }

@@ -6,7 +6,7 @@ use infra::plan::Plan;
 use infra::terraform::certificate;
 
 use super::driver::TerraformDriver;
-use crate::cluster::aws::resources::apply::apply_plan_for_ids;
+use crate::cluster::aws::resources::apply::apply_plan;
 use crate::cluster::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::session::Session;
@@ -18,7 +18,7 @@ pub(super) async fn apply_steps(
     steps: &Plan,
     resume: &str,
 ) -> Result<(), CommandError> {
-    let ids = apply_plan_for_ids(command, &driver.connected, steps, driver.time_left(), resume).await?;
+    let ids = apply_plan(command, &driver.connected, steps, driver.time_left(), resume).await?.ids;
     if steps.steps.iter().any(certificate::is_prepared_by) {
         *driver.imported_certificate.lock() = ids.get(&certificate::key()).map(ToOwned::to_owned);
     }

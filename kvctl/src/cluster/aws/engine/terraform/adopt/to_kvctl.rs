@@ -53,7 +53,7 @@ pub(super) async fn run(
                 format!("the new ManagedBy tag is still missing on {}", pluralize(plan.steps.len(), "resource"));
             return Err(CommandError::new(Exit::Partial, message).hint(AFTER_CHANGES.hint()));
         }
-        counts.changed += apply_plan(command, &driver.connected, plan, driver.time_left(), COMMAND).await?;
+        counts.changed += apply_plan(command, &driver.connected, plan, driver.time_left(), COMMAND).await?.done.len();
         // AWS may show new tags late, so each retry waits longer before it reads them back.
         let retries = rounds - 1;
         clock::sleep((ROUND_DELAY * retries).div_f64(driver.session.settings.aws.haste)).await;

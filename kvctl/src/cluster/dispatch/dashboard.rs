@@ -1,0 +1,46 @@
+//! Gives the dashboard what only the provider of a cluster knows.
+//!
+//! The cluster is loaded again for each question, because it may be changed or deleted while the dashboard runs.
+
+use futures_util::future::LocalBoxFuture;
+
+use super::inspect::{inspect, unfinished_in};
+use super::target::Target;
+use crate::cluster::health::dashboard::{ClusterManager, ManagedState};
+use crate::cluster::health::status::ClusterAssessment;
+use crate::cluster::layout::Provider;
+use crate::cluster::{aws, hosts, local};
+use crate::session::Session;
+
+pub(crate) struct DashboardManager<'a> {
+    session: &'a Session,
+    target: &'a Target,
+    provider: Provider,
+}
+
+impl<'a> DashboardManager<'a> {
+    /// Returns `None` for a cluster that this machine knows only by its API.
+    pub(crate) fn of(session: &'a Session, target: &'a Target) -> Option<Self> {
+        Some(Self { session, target, provider: target.provider().ok()? })
+    }
+}
+
+impl ClusterManager for DashboardManager<'_> {
+    fn state(&self) -> Option<ManagedState> {
+        let cluster = inspect(self.session, self.target).ok()?;
+        let unfinished = unfinished_in(&cluster.dir, self.provider);
+        Some(ManagedState { dir: cluster.dir, specification: cluster.desired, unfinished })
+    }
+
+    /// After a failure the dashboard keeps the nodes' own advice, as `cluster status` does for a remote cluster.
+    fn assess(&self) -> LocalBoxFuture<'_, Option<ClusterAssessment>> {
+        let Self { session, target: Target { request, .. }, provider } = self;
+        Box::pin(async move {
+            match provider {
+                Provider::Local => local::assess(session, request).await.ok(),
+                Provider::Hosts => hosts::assess(session, request).await.ok(),
+                Provider::Aws => aws::assess(session, request).await.ok().flatten(),
+            }
+        })
+    }
+}
