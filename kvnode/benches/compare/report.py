@@ -14,6 +14,7 @@ from stores import PROGRAMS, output
 PAGES = ["performance.md", "internals/benchmarks.md"]
 BEGIN, END = "<!-- `make bench-peers` writes from here -->", "<!-- to here -->"
 APPLICATIONS = "<!-- `make bench-peers` writes the loads of applications from here -->"
+TASKS = "<!-- `make bench-peers` writes the whole tasks from here -->"
 RETRIES = "<!-- `make bench-peers` writes the puts with an idempotency key from here -->"
 MORE_LOADS = "<!-- `make bench-peers` writes the other loads from here -->"
 NODES = "<!-- `make bench-peers` writes the costs of operations from here -->"
@@ -117,6 +118,17 @@ def write_applications(docs: Path, parts: dict[str, Any]) -> None:
     replace(docs, [APPLICATIONS, rates])
 
 
+def write_tasks(docs: Path, parts: dict[str, Any]) -> None:
+    shapes = parts["tasks"]
+
+    def cell(ours: float, theirs: float) -> str:
+        return f"{number(ours, 2)} s ({number(theirs / ours, 2)})"
+
+    names = next(iter(shapes.values()))
+    rows = [[name, *(cell(*found[name]) if name in found else "" for found in shapes.values())] for name in names]
+    replace(docs, [TASKS, table(["task", *shapes], rows)])
+
+
 def write_retries(docs: Path, parts: dict[str, Any]) -> None:
     rows = []
     for keys, rates in parts["retries"].items():
@@ -196,6 +208,7 @@ def replace(docs: Path, blocks: list[str]) -> None:
 
 WRITERS = {
     "applications": write_applications,
+    "tasks": write_tasks,
     "retries": write_retries,
     "nodes": write_nodes,
     "zones": write_zones,

@@ -23,6 +23,7 @@ from consul import consul
 from loads import DEFAULT, ROUNDS, STORES, fill, job, measure, running
 from nodes import nodes
 from stores import ROOT, WORK, Etcd, Kvstore, Redis, build, output, unpack
+from tasks import tasks
 
 MANY_KEYS = 300_000
 
@@ -200,7 +201,7 @@ def stalls() -> object:
 
 def main(names):
     # Many keys last: deleting them keeps the disk busy for a while.
-    parts = {part.__name__: part for part in (applications, retries, small, nodes, zones, distance, stalls, consul, sizes, background, many)}
+    parts = {part.__name__: part for part in (applications, tasks, retries, small, nodes, zones, distance, stalls, consul, sizes, background, many)}
     if set(names) - set(parts):
         sys.exit(f"the parts are: {' '.join(parts)}")
     print("comparing with", unpack(), flush=True)
