@@ -3,6 +3,9 @@
 //! An acquire writes the record before the key, and a release or a delete removes it after the key. So whenever a client
 //! can see a lock as its own, the record is there. A request that fails between its two writes leaves a record that
 //! blocks other sessions, until `unsettled` has it removed. If the proxy stops before that, the session's end frees it.
+//!
+//! A delete of the absent key may remove the record between an acquire's two writes. So each reads afterwards what the other
+//! writes, and the one that sees a change repeats its work.
 
 use kvclient::Precondition;
 
@@ -19,6 +22,7 @@ pub(super) struct StoredRecord {
 }
 
 /// The conditional write of the key itself.
+#[derive(Clone)]
 pub(super) struct KeyWrite<'a> {
     pub(super) key: &'a [u8],
     pub(super) etag: Option<&'a str>,
@@ -46,8 +50,26 @@ impl<S: Store> Engine<S> {
         Ok(Some(StoredRecord { record, etag: entry.etag }))
     }
 
-    /// Writes the record and then the key. Returns the key's new ETag, or `None` after a conflict.
+    /// Returns the key's new ETag, or `None` after a conflict.
     pub(super) async fn take_lock(
+        &self,
+        store: &S,
+        write: KeyWrite<'_>,
+        claim: Claim,
+        old: Option<&StoredRecord>,
+    ) -> Result<Option<String>, Failure> {
+        let Some(etag) = self.write_record_and_key(store, write.clone(), claim, old).await? else { return Ok(None) };
+        // A delete of a key that existed would have made the write fail.
+        if write.etag.is_some() || self.get_record(store, write.key).await?.is_some() {
+            return Ok(Some(etag));
+        }
+
+        // After a conflict here, the delete counts as having followed this acquire.
+        let again = KeyWrite { etag: Some(&etag), ..write };
+        Ok(self.write_record_and_key(store, again, claim, None).await?.or(Some(etag)))
+    }
+
+    async fn write_record_and_key(
         &self,
         store: &S,
         write: KeyWrite<'_>,

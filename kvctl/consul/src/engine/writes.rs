@@ -171,7 +171,8 @@ impl<S: Store> Engine<S> {
         let etag = before.entry.as_ref().map(|entry| entry.etag.as_str());
         let obsolete_record = before.record.as_ref().filter(|_| plan.after.holder().is_free());
         // A token that may only read the sessions must fail before it has deleted the key.
-        if obsolete_record.is_some() && steps.iter().any(|step| matches!(step, Step::Write(Write::Delete { .. }))) {
+        let deletes = steps.iter().any(|step| matches!(step, Step::Write(Write::Delete { .. })));
+        if obsolete_record.is_some() && deletes {
             self.check_may_write(store, &self.sessions.claim_key_of(key)).await.map_err(Failure::on_sessions)?;
         }
 
@@ -182,6 +183,9 @@ impl<S: Store> Engine<S> {
             if let Some(record) = obsolete_record {
                 self.check_has_room()?;
                 self.remove_record(store, key, record).await?;
+                if deletes && store.get(key).await? != before.entry {
+                    return Ok(None);
+                }
             }
             return Ok(Some(etag.unwrap_or_default().to_owned()));
         }

@@ -3,6 +3,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::{FusedFuture as _, FutureExt as _};
+
 use super::fake::{FakeStore, Proxy, SESSIONS, World, WriteFault, acquire, release, run, set, step, try_run};
 use crate::engine::Safeguard;
 use crate::failure::{Denial, Failure};
@@ -161,4 +163,26 @@ fn a_refused_request_leaves_a_lock_and_its_record_as_they_were() {
         assert!(run(proxy.engine.write(&store.read_only_under("lock"), b"lock", &DELETE)).is_err());
         assert!(!can_acquire(&proxy));
     }
+}
+
+#[test]
+fn a_lock_keeps_its_record_in_every_order_of_an_acquire_and_a_delete() {
+    let mut held_locks = 0;
+    for (acquire_steps, delete_steps) in (0..24).flat_map(|first| (0..400).map(move |second| (first, second))) {
+        let store = FakeStore::default();
+        let [first, second] = [(); 2].map(|()| Proxy::new(&store, None));
+        let acquiring = acquire(first.session(Release, 0));
+        let mut acquiring = pin!(first.engine.write(&store, b"lock", &acquiring).fuse());
+        let mut deleting = pin!(second.engine.write(&store, b"lock", &DELETE).fuse());
+
+        (0..acquire_steps).for_each(|_| drop(step(acquiring.as_mut())));
+        (0..delete_steps).for_each(|_| drop(step(deleting.as_mut())));
+        assert!(acquiring.is_terminated() || run(acquiring) == Ok(true));
+        assert!(deleting.is_terminated() || run(deleting) == Ok(true));
+
+        let is_held = first.session_on("lock").is_some();
+        assert_eq!(records(&store), usize::from(is_held), "{acquire_steps} and {delete_steps} steps");
+        held_locks += usize::from(is_held);
+    }
+    assert!((1..24 * 400).contains(&held_locks));
 }
