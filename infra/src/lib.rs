@@ -26,7 +26,6 @@ pub mod processes;
 pub mod provider;
 pub mod resource;
 pub mod spec;
-pub mod terminal;
 pub mod terraform;
 pub mod topology;
 pub mod user_data;

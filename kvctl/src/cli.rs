@@ -1,8 +1,9 @@
 //! The command-line grammar. Each command is implemented in its file under `commands`.
 //!
 //! Options that every command takes are global, and have their own heading in the help. `help` groups the
-//! commands by task, and `guesses` answers a command that does not exist.
+//! commands by task, and `guesses` answers a command that does not exist. `data_commands` is a shortcut for scripts.
 
+mod data_commands;
 mod guesses;
 mod help;
 
@@ -163,30 +164,12 @@ pub struct Detach {
     pub arguments: Vec<OsString>,
 }
 
-/// The part of the grammar that `kvctl lock` needs.
-#[derive(Parser)]
-struct LockCli {
-    #[command(flatten)]
-    global: GlobalArgs,
-    #[command(subcommand)]
-    command: LockCommand,
-}
-
-#[derive(Subcommand)]
-enum LockCommand {
-    Lock(lock::LockArgs),
-}
-
 /// Parses a command line.
 pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
-    // Building the whole grammar would be a large part of the run time of `kvctl lock`, so a grammar with only that
-    // command is tried first. Help and errors come from the whole one.
-    if arguments.iter().any(|argument| argument == "lock")
-        && let Ok(LockCli { global, command: LockCommand::Lock(lock) }) = LockCli::try_parse_from(arguments)
-    {
-        return Ok(Cli { global, command: Command::Lock(lock) });
-    }
-    let cli = Cli::try_parse_from(arguments).map_err(|error| improve_error(error, arguments))?;
+    let cli = match data_commands::parse(arguments) {
+        Some(cli) => cli,
+        None => Cli::try_parse_from(arguments).map_err(|error| improve_error(error, arguments))?,
+    };
     if let Command::Kv(kv::Command::Put(put)) = &cli.command
         && let Some(value) = &put.value
     {

@@ -19,3 +19,13 @@ pub(crate) fn require_linux(feature: &str) -> Result<(), CommandError> {
 pub(crate) fn hostname() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }
+
+/// Asks the system to start writing a file's new pages to the disk, and to drop the written ones from its cache.
+#[cfg(target_os = "linux")]
+pub(crate) fn start_writeback(file: &std::fs::File) {
+    // This is only advice. The file's sync reports any write error.
+    let _advised = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn start_writeback(_file: &std::fs::File) {}

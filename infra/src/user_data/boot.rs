@@ -128,7 +128,7 @@ fn strip_console_prefix(line: &str) -> &str {
 
 /// Console output holds escape sequences, which must not reach the operator's terminal.
 fn sanitize_console_line(line: &str) -> String {
-    line.chars().filter(|character| !crate::terminal::is_unsafe_char(*character)).collect()
+    line.chars().filter(|character| !text_file::terminal::is_unsafe_char(*character)).collect()
 }
 
 fn build_boot_failure(step: &str, reason: &str, lines: &[&str]) -> BootFailure {

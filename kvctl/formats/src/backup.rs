@@ -158,7 +158,9 @@ impl BackupWriter {
 
     /// Returns the text of a page and its checksum line, or `None` if an item has no value.
     pub fn page(&mut self, items: Vec<ListItem>, micros: u64) -> Option<Vec<u8>> {
-        let mut text = Vec::new();
+        // Growing the text would copy it several times.
+        let item_bytes = |item: &ListItem| item.key.len() + item.value.as_ref().map_or(0, String::len) + 32;
+        let mut text = Vec::with_capacity(items.iter().map(item_bytes).sum::<usize>() + 256);
         for item in items {
             Line::of(item)?.write(&mut text);
             self.point.keys += 1;

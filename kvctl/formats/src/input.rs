@@ -22,10 +22,6 @@ impl<R: BufRead> BoundedLines<R> {
         Self { source, line: Vec::new(), number: 0 }
     }
 
-    pub(crate) fn into_inner(self) -> R {
-        self.source
-    }
-
     pub(crate) fn rewind(&mut self) -> io::Result<()>
     where
         R: Seek,

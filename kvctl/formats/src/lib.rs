@@ -2,7 +2,7 @@
 //!
 //! `backup` is the format with its checksums, and `envelope` the compression and encryption around it. `name` names
 //! the files, `choice` picks one to restore, and `retention` the ones to delete; both use `drops`. `import` reads other
-//! tools' formats.
+//! tools' formats, and `printed` has the lines of listings and watches.
 //!
 //! The crate opens no file and reads no clock. It is separate from kvctl because release builds optimise it, together
 //! with the generic code of age and zstd that it instantiates.
@@ -17,4 +17,5 @@ pub mod import;
 mod input;
 pub mod locks;
 pub mod name;
+pub mod printed;
 pub mod retention;

@@ -70,7 +70,7 @@ fn print<T: Serialize, const COLUMNS: usize>(
 ) -> Result<(), CommandError> {
     // Lock holders describe themselves, so a cell could hold terminal escapes.
     let cell =
-        |text: Option<String>| text.as_deref().unwrap_or("-").replace(infra::terminal::is_unsafe_char, "\u{fffd}");
+        |text: Option<String>| text.as_deref().unwrap_or("-").replace(text_file::terminal::is_unsafe_char, "\u{fffd}");
     match session.settings.output {
         OutputMode::Json => session.ui.json(&items),
         OutputMode::Jsonl => items.iter().try_for_each(|item| session.ui.json_line(item)),

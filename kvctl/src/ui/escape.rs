@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use infra::terminal::is_unsafe_char;
+use text_file::terminal::is_unsafe_char;
 
 pub(super) const BOLD_GREEN: &str = "\x1b[1;32m";
 pub(super) const BOLD_YELLOW: &str = "\x1b[1;33m";

@@ -88,6 +88,11 @@ impl Ui {
         self.bytes(format!("{text}\n").as_bytes())
     }
 
+    /// Writes several lines of data with one system call.
+    pub(crate) fn lines(&self, lines: &[String]) -> Result<(), CommandError> {
+        if lines.is_empty() { Ok(()) } else { self.line(lines.join("\n")) }
+    }
+
     /// Writes text for people to standard output, wrapped on a terminal.
     pub(crate) fn text(&self, text: impl AsRef<str>) -> Result<(), CommandError> {
         self.line(Stream::Stdout.fit(&escape::message(text.as_ref())))

@@ -24,6 +24,8 @@ pub const KV_VERSION: HeaderName = HeaderName::from_static("kv-version");
 pub const KV_SEQUENCE: HeaderName = HeaderName::from_static("kv-sequence");
 /// The id of the cluster, on listings. A cluster that is created again under the same name gets a new id.
 pub const KV_CLUSTER: HeaderName = HeaderName::from_static("kv-cluster");
+/// The `next` of a listing, so that a client can ask for the next page before it has parsed this one.
+pub const KV_NEXT: HeaderName = HeaderName::from_static("kv-next");
 /// The node's time in whole seconds since 1970, on every response.
 pub const KV_TIME: HeaderName = HeaderName::from_static("kv-time");
 /// When a write with an idempotency key was first sent, derived from [`KV_TIME`]. It is the same in every attempt.

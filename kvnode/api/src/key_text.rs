@@ -18,7 +18,7 @@ pub struct DecodeError {
 
 /// Decodes a percent-encoded text. Borrows the input if it has no escapes.
 pub fn decode(text: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
-    let Some(first) = text.iter().position(|byte| *byte == b'%') else {
+    let Some(first) = memchr::memchr(b'%', text) else {
         return Ok(Cow::Borrowed(text));
     };
 
@@ -58,7 +58,8 @@ pub fn encode(bytes: &[u8]) -> String {
     const WITH_DOT_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~');
     const USUAL: &AsciiSet = &WITH_DOT_SEGMENT.remove(b'.').remove(b'/');
 
-    let has_dot_segment = bytes.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."));
+    let has_dot_segment =
+        bytes.contains(&b'.') && bytes.split(|byte| *byte == b'/').any(|segment| matches!(segment, b"." | b".."));
     Cow::from(percent_encode(bytes, if has_dot_segment { WITH_DOT_SEGMENT } else { USUAL })).into_owned()
 }
 

@@ -29,4 +29,6 @@ pub mod terraform;
 pub mod times;
 pub mod tokens;
 pub mod types;
+#[doc(hidden)]
+pub mod value_text;
 pub mod version;

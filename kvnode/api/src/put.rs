@@ -7,10 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-
-use crate::{media, times};
+use crate::{media, times, value_text};
 
 /// The default and highest limit on the size of a value. Every replica holds a whole value in memory.
 pub const MAX_VALUE_BYTES: usize = 1024 * 1024;
@@ -51,7 +48,7 @@ pub fn parse(
     max_value_bytes: usize,
     now_micros: impl FnOnce() -> u64,
 ) -> Result<ParsedPut, InvalidPut> {
-    let bytes = STANDARD.decode(value).map_err(InvalidPut::Base64)?;
+    let bytes = value_text::decode(value).map_err(InvalidPut::Base64)?;
     if bytes.len() > max_value_bytes {
         return Err(InvalidPut::TooLarge { max: max_value_bytes, length: bytes.len() });
     }

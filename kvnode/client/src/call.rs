@@ -104,7 +104,8 @@ impl BufferedResponse {
         deadline: Instant,
     ) -> Result<Self, AttemptError> {
         let mut response = head?;
-        let mut body = bytes::BytesMut::new();
+        let announced_bytes = response.content_length().and_then(|length| usize::try_from(length).ok());
+        let mut body = bytes::BytesMut::with_capacity(announced_bytes.unwrap_or(0).min(MAX_RESPONSE_BYTES));
         let status = response.status();
         let headers = std::mem::take(response.headers_mut());
         loop {

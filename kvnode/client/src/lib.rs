@@ -27,6 +27,7 @@ mod mirror;
 mod operations;
 mod pools;
 mod queue;
+mod read_ahead;
 mod renew;
 mod response;
 mod retry;
@@ -46,6 +47,8 @@ pub use issue_time::IssueTime;
 pub use lock::{Lock, Lost};
 pub use mirror::Mirror;
 pub use operations::{Form, Found, ListQuery, Options, Page, Probe, PutOptions, Receipt, Version};
+#[doc(hidden)]
+pub use read_ahead::PageAhead;
 pub use renew::Renewed;
 pub use scan::Scan;
 pub use trust::Trust;

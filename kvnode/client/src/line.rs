@@ -6,8 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use kvnode_api::value_text;
 use protocol::key::Key;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -116,7 +115,7 @@ impl Line {
 
         let bytes = key_text::decode(key.as_bytes()).map_err(|error| LineError::Key { reason: error.to_string() })?;
         Key::parse(bytes.into_owned()).map_err(|error| LineError::Key { reason: error.to_string() })?;
-        STANDARD.decode(&value).map_err(|error| LineError::Value { reason: error.to_string() })?;
+        value_text::decode(&value).map_err(|error| LineError::Value { reason: error.to_string() })?;
         if expires_at.as_deref().is_some_and(|text| times::parse_moment(text).is_none()) {
             return Err(LineError::Expiry);
         }
@@ -141,7 +140,7 @@ mod tests {
         ) {
             let line = Line {
                 key: key_text::encode(&key),
-                value: STANDARD.encode(&value),
+                value: value_text::encode(&value),
                 content_encoding: content_type.clone(),
                 content_type,
                 expires_at: expiry.and_then(times::moment),

@@ -158,6 +158,11 @@ impl Client {
 
     /// Lists one page of keys. Pass its `next` as the `cursor` of the following query.
     pub fn list<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<Page, Error>> {
+        // Boxed, so that the parsing of large responses is compiled in this crate, which is optimised.
+        Box::pin(async move { self.send(&self.page_call(query)).await?.json() })
+    }
+
+    pub(super) fn page_call(&self, query: &ListQuery) -> ApiCall {
         let mut call = ApiCall::read(with_query("/v1/kv".to_owned(), &list_parameters(query)));
 
         // The header says whether to list the saved versions of Terraform states. Unless the caller has chosen, an
@@ -166,9 +171,7 @@ impl Client {
         if let Some(includes_history) = self.lists_history.or(default_choice) {
             call.headers.push((kvnode_api::headers::KV_HISTORY, includes_history.to_string()));
         }
-
-        // Boxed, so that the parsing of large responses is compiled in this crate, which is optimised.
-        Box::pin(async move { self.send(&call).await?.json() })
+        call
     }
 
     /// Runs up to 100 operations, not atomically. Those on one key run in their order.

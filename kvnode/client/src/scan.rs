@@ -2,15 +2,15 @@
 //!
 //! None of them is a snapshot.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use kvnode_api::value_text;
 
 use super::call::ApiCall;
 use super::operations::{list_parameters, with_query};
-use super::{Client, Error, ListQuery};
-use kvnode_api::headers::KV_CLUSTER;
+use super::{Client, Error, Form, ListQuery, PageAhead};
+use kvnode_api::headers::{KV_CLUSTER, KV_HISTORY};
 use kvnode_api::key_text;
+use kvnode_api::limits::MAX_LIST_KEYS;
 use kvnode_api::types::{CountDocument, DelimitedListDocument, ListItem, Outcome};
 
 /// The keys under a prefix in byte order, read a page at a time.
@@ -19,14 +19,18 @@ pub struct Scan {
     /// The query for the next page; `None` after the last one.
     query: Option<ListQuery>,
     page: std::vec::IntoIter<ListItem>,
+    ahead: Option<PageAhead>,
 }
 
 impl Client {
     /// Iterates over the keys under a prefix, with their values.
     #[must_use]
     pub fn scan(&self, prefix: &[u8]) -> Scan {
-        let query = ListQuery { prefix: prefix.to_vec(), values: true, ..ListQuery::default() };
-        Scan { client: self.clone(), query: Some(query), page: Vec::new().into_iter() }
+        // Pages of records may be ten times as long as those with values.
+        let (form, limit) = (Some(Form::Records), Some(MAX_LIST_KEYS));
+        let query = ListQuery { prefix: prefix.to_vec(), form, limit, ..ListQuery::default() };
+        let client = self.listing_history(self.lists_history.unwrap_or(false));
+        Scan { client, query: Some(query), page: Vec::new().into_iter(), ahead: None }
     }
 
     /// Lists one page, in which keys with the delimiter after the prefix are grouped into common prefixes.
@@ -50,7 +54,9 @@ impl Client {
         let mut query = ListQuery { limit: None, values: false, form: None, ..query.clone() };
         let mut total = 0;
         loop {
-            let part: CountDocument = self.send(&list_call(&query, ("count", "true".to_owned()))).await?.json()?;
+            let mut call = list_call(&query, ("count", "true".to_owned()));
+            call.headers.extend(self.lists_history.map(|includes_history| (KV_HISTORY, includes_history.to_string())));
+            let part: CountDocument = self.send(&call).await?.json()?;
             total += part.count;
             query.cursor = part.next;
             if query.cursor.is_none() {
@@ -68,7 +74,7 @@ impl Scan {
                 return decode_entry(&item).map(Some);
             }
             let Some(query) = &self.query else { return Ok(None) };
-            let page = self.client.list(query).await?;
+            let page = self.client.list_ahead(query, &mut self.ahead).await?;
             self.query = page.next.map(|next| ListQuery { cursor: Some(next), ..query.clone() });
             self.page = page.items.into_iter();
         }
@@ -83,6 +89,7 @@ fn list_call(query: &ListQuery, more: (&'static str, String)) -> ApiCall {
 pub(super) fn decode_entry(item: &ListItem) -> Result<(Vec<u8>, Bytes), Error> {
     let bad = |reason: String| Error::BadAnswer { endpoint: "a node".to_owned(), reason, outcome: Outcome::NotApplied };
     let key = key_text::decode(item.key.as_bytes()).map_err(|error| bad(error.to_string()))?;
-    let value = STANDARD.decode(item.value.as_deref().unwrap_or_default()).map_err(|error| bad(error.to_string()))?;
+    let value =
+        value_text::decode(item.value.as_deref().unwrap_or_default()).map_err(|error| bad(error.to_string()))?;
     Ok((key.into_owned(), value.into()))
 }

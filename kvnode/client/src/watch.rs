@@ -4,6 +4,7 @@
 //! 10 s, and the client fails over after [`READ_TIMEOUT`] without data. If no node responds, the caller decides whether
 //! to retry.
 
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -50,7 +51,7 @@ pub struct Watching {
     cursor: Option<String>,
     stream: Option<(Endpoint, reqwest::Response)>,
     last_data: Instant,
-    buffer: BytesMut,
+    buffer: EventBuffer,
 }
 
 impl Client {
@@ -65,7 +66,7 @@ impl Client {
             cursor: None,
             stream: None,
             last_data: clock::monotonic_now(),
-            buffer: BytesMut::new(),
+            buffer: EventBuffer::default(),
         }
     }
 
@@ -97,25 +98,34 @@ impl Watching {
         // Boxed, so that the future is compiled in this crate, which is optimised.
         Box::pin(async move {
             loop {
-                while let Some(text) = take_event(&mut self.buffer) {
-                    if let Some(epoch) = announced_epoch(&text) {
-                        self.client.table().record_epoch(epoch);
-                    }
-
-                    let (id, event) = parse(&text);
-                    // A new stream resumes from the last id that was seen.
-                    if id.is_some() {
-                        self.cursor = id;
-                    }
-                    match event {
-                        Some(Ok(event)) => return Ok(event),
-                        Some(Err(reason)) => return Err(self.close_with_error(reason)),
-                        None => {}
-                    }
+                if let Some(event) = self.received_event() {
+                    return event;
                 }
                 self.read_chunk().await?;
             }
         })
+    }
+
+    /// Like [`Watching::next_event`], but returns `None` instead of waiting.
+    #[doc(hidden)]
+    pub fn received_event(&mut self) -> Option<Result<Event, Error>> {
+        loop {
+            let bytes = self.buffer.take_event()?;
+            // The lossy conversion is slow even for valid text.
+            let text = str::from_utf8(&bytes).map_or_else(|_| String::from_utf8_lossy(&bytes), Cow::Borrowed);
+            if let Some(epoch) = announced_epoch(&text) {
+                self.client.table().record_epoch(epoch);
+            }
+
+            let (id, event) = parse(&text);
+            // A new stream resumes from the last id that was seen.
+            if id.is_some() {
+                self.cursor = id;
+            }
+            if let Some(event) = event {
+                return Some(event.map_err(|reason| self.close_with_error(reason)));
+            }
+        }
     }
 
     fn close_with_error(&mut self, reason: String) -> Error {
@@ -128,7 +138,7 @@ impl Watching {
         self.client.refresh_if_due();
         let Some((endpoint, stream)) = &mut self.stream else {
             // The old stream may have ended in the middle of an event.
-            self.buffer.clear();
+            self.buffer = EventBuffer::default();
             self.stream = Some(self.open().await?);
             self.last_data = clock::monotonic_now();
             return Ok(());
@@ -148,8 +158,8 @@ impl Watching {
         let keeps_waiting = !should_move && now < self.last_data + READ_TIMEOUT;
 
         match read {
-            Some(Ok(Some(chunk))) if self.buffer.len() + chunk.len() <= MAX_EVENT_BYTES => {
-                self.buffer.extend_from_slice(&chunk);
+            Some(Ok(Some(chunk))) if self.buffer.bytes.len() + chunk.len() <= MAX_EVENT_BYTES => {
+                self.buffer.bytes.extend_from_slice(&chunk);
                 self.last_data = now;
             }
             // No data arrived within the check interval.
@@ -224,10 +234,22 @@ impl Watching {
     }
 }
 
-/// Removes the first complete event from the buffer, and returns its text.
-fn take_event(buffer: &mut BytesMut) -> Option<String> {
-    let end = buffer.windows(2).position(|pair| pair == b"\n\n")?;
-    Some(String::from_utf8_lossy(&buffer.split_to(end + 2)).into_owned())
+/// The received bytes of a stream that are not parsed yet.
+#[derive(Default)]
+struct EventBuffer {
+    bytes: BytesMut,
+    /// No event ends before this position, so a large one is not searched again for each chunk.
+    searched: usize,
+}
+
+impl EventBuffer {
+    /// Removes the first complete event.
+    fn take_event(&mut self) -> Option<BytesMut> {
+        let mut line_ends = memchr::memchr_iter(b'\n', &self.bytes[self.searched..]).map(|found| self.searched + found);
+        let end = line_ends.find(|end| self.bytes[..*end].ends_with(b"\n"));
+        self.searched = if end.is_some() { 0 } else { self.bytes.len() };
+        Some(self.bytes.split_to(end? + 1))
+    }
 }
 
 /// Returns the epoch in the comment with which a node announces a new ring.
@@ -237,22 +259,26 @@ fn announced_epoch(text: &str) -> Option<u64> {
 
 /// Parses the id and the content of an event. The content is `None` for an unknown event type.
 fn parse(text: &str) -> (Option<String>, Option<Result<Event, String>>) {
-    let field = |name: &str| {
-        let value = |line: &str| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim_start().to_owned());
-        text.lines().find_map(value)
-    };
-    let item = || {
-        let data = field("data").unwrap_or_default();
-        serde_json::from_str::<ListItem>(&data).map_err(|error| error.to_string())
-    };
-    let event = match field("event").as_deref() {
+    let (mut id, mut name, mut data) = (None, None, None);
+    for (field, value) in text.lines().filter_map(|line| line.split_once(':')) {
+        let slot = match field {
+            "id" => &mut id,
+            "event" => &mut name,
+            "data" => &mut data,
+            _ => continue,
+        };
+        slot.get_or_insert(value.trim_start());
+    }
+
+    let item = || serde_json::from_str::<ListItem>(data.unwrap_or_default()).map_err(|error| error.to_string());
+    let event = match name {
         Some("put") => Some(item().map(Event::Put)),
         Some("delete") => Some(item().map(Event::Delete)),
         Some("reset") => Some(Ok(Event::Reset)),
         Some("complete") => Some(Ok(Event::Complete)),
         _ => None,
     };
-    (field("id"), event)
+    (id.map(str::to_owned), event)
 }
 
 #[cfg(test)]
@@ -261,13 +287,14 @@ mod tests {
 
     #[test]
     fn parses_complete_events_and_skips_unknown_ones() {
-        let mut buffer = BytesMut::from(
+        let bytes = BytesMut::from(
             "retry: 1000\n\n:\nid: AQ\n\nevent: reset\ndata: {}\n\n\
              id: Ag\nevent: delete\ndata: {\"key\":\"a\",\"etag\":\"\\\"1-2-0\\\"\"}\n\nevent: put\ndata: {\n\nevent: pu",
         );
+        let mut buffer = EventBuffer { bytes, searched: 0 };
         let mut read = Vec::new();
-        while let Some(text) = take_event(&mut buffer) {
-            let (id, event) = parse(&text);
+        while let Some(text) = buffer.take_event() {
+            let (id, event) = parse(str::from_utf8(&text).unwrap());
             let reported = event.map(|event| match event {
                 Ok(Event::Delete(item)) => format!("delete {} {}", item.key, item.etag),
                 Ok(event) => format!("{event:?}"),
@@ -276,6 +303,22 @@ mod tests {
             read.push(format!("{} {}", id.unwrap_or_default(), reported.unwrap_or_default()));
         }
         assert_eq!(read, [" ", "AQ ", " Reset", "Ag delete a \"1-2-0\"", " nonsense"]);
-        assert_eq!(&buffer[..], b"event: pu");
+        assert_eq!(&buffer.bytes[..], b"event: pu");
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn events_end_at_the_same_places_however_the_stream_is_cut(chunks in proptest::collection::vec("[a\n]{0,6}", 0..20)) {
+            let mut buffer = EventBuffer::default();
+            let mut events = Vec::new();
+            for chunk in &chunks {
+                buffer.bytes.extend_from_slice(chunk.as_bytes());
+                events.extend(std::iter::from_fn(|| buffer.take_event()));
+            }
+
+            let stream = chunks.concat();
+            let expected: Vec<_> = stream.split_inclusive("\n\n").filter(|text| text.ends_with("\n\n")).collect();
+            proptest::prop_assert_eq!(events, expected);
+        }
     }
 }

@@ -3,8 +3,7 @@
 //! Serde would copy a value's base64 text and search it for characters to escape, which holds the event loop for
 //! milliseconds per megabyte. So an item is serialized with an empty `value`, and the base64 is written into that gap.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use kvnode_api::value_text;
 use protocol::key::Key;
 use serde::Serialize;
 
@@ -25,7 +24,7 @@ pub(super) struct ItemWriter {
 impl ItemWriter {
     /// Continues `text`, and makes room for items of this size, because growing would copy megabytes at once.
     pub(super) fn new(mut text: Vec<u8>, item_bytes: usize) -> Self {
-        text.reserve(base64_length(item_bytes));
+        text.reserve(value_text::encoded_length(item_bytes));
         Self { text, yield_at: SLICE_BYTES, tail: Vec::new() }
     }
 
@@ -41,7 +40,9 @@ impl ItemWriter {
         serde_json::to_writer(&mut self.text, &item).expect("invariant: API bodies serialize");
         if !value.is_empty() {
             // Set aside everything from the value's closing quote on, write the value, and put that tail back.
-            let field_offset = self.text[start..].windows(EMPTY_VALUE.len()).position(|window| window == EMPTY_VALUE);
+            let mut windows = self.text[start..].windows(EMPTY_VALUE.len());
+            // The search starts at the end, because the key before the value may be long.
+            let field_offset = windows.rposition(|window| window == EMPTY_VALUE);
             let field_start = start + field_offset.expect("invariant: the item has an empty value");
             let closing_quote = field_start + EMPTY_VALUE.len() - 1;
             self.tail.extend_from_slice(&self.text[closing_quote..]);
@@ -49,9 +50,7 @@ impl ItemWriter {
             // Base64 turns 3 bytes into 4, so a full slice yields `SLICE_BYTES` of text and needs no padding.
             for slice in value.chunks(SLICE_BYTES / 4 * 3) {
                 self.yield_if_due().await;
-                let end = self.text.len();
-                self.text.resize(end + base64_length(slice.len()), 0);
-                STANDARD.encode_slice(slice, &mut self.text[end..]).expect("invariant: the text has room");
+                value_text::append(slice, &mut self.text);
             }
             self.text.append(&mut self.tail);
         }
@@ -72,10 +71,6 @@ pub(super) fn estimate_item_bytes(key: &Key, value_bytes: usize) -> usize {
     2 * key.as_bytes().len() + value_bytes + 192
 }
 
-fn base64_length(bytes: usize) -> usize {
-    bytes.div_ceil(3) * 4
-}
-
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
@@ -94,7 +89,7 @@ mod tests {
                 let mut appending = Box::pin(writer.append(item(String::new()), &value));
                 assert!((0..yields).all(|_| appending.as_mut().now_or_never().is_none()), "{length}");
                 appending.now_or_never().expect("no more yields");
-                assert_eq!(writer.text, format!("data: {}", item(STANDARD.encode(&value))).as_bytes());
+                assert_eq!(writer.text, format!("data: {}", item(value_text::encode(&value))).as_bytes());
             }
         }
     }

@@ -4,9 +4,10 @@
 //! and [`read_bytes`] load a small file whole; [`Decoder`] converts a stream of any length.
 //!
 //! Nothing else is guessed or repaired, because a wrong guess would change data silently. Errors do not name the file:
-//! the caller knows its path and its purpose.
+//! the caller knows its path and its purpose. [`terminal`] tells which text is safe to show.
 
 mod decoder;
+pub mod terminal;
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -89,7 +89,7 @@ pub(crate) fn escape_cell(text: &str) -> String {
             '<' => safe.push_str("&lt;"),
             '>' => safe.push_str("&gt;"),
             '&' => safe.push_str("&amp;"),
-            letter if crate::terminal::is_unsafe_char(letter) => safe.push(' '),
+            letter if text_file::terminal::is_unsafe_char(letter) => safe.push(' '),
             letter => safe.push(letter),
         }
     }

@@ -189,7 +189,7 @@ fn unknown_block<'a>(
 
 /// Replaces control characters, so that untrusted names and tags cannot inject terminal escape sequences.
 pub(super) fn replace_control_chars(text: &str) -> String {
-    text.chars().map(|letter| if crate::terminal::is_unsafe_char(letter) { ' ' } else { letter }).collect()
+    text.chars().map(|letter| if text_file::terminal::is_unsafe_char(letter) { ' ' } else { letter }).collect()
 }
 
 fn ids_line(mut ids: Vec<&str>) -> String {

@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, Write};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use kvclient::line::Line;
 use kvnode_api::key_text;
 use kvnode_api::types::times;
+use kvnode_api::value_text;
 use protocol::key::Key;
 use serde_json::Value;
 
@@ -104,7 +103,7 @@ impl<'a> EntryCollector<'a> {
         }
 
         let encoded = key_text::encode(&key);
-        let value = STANDARD.encode(value);
+        let value = value_text::encode(&value);
         let mut text = Vec::new();
         Line { key: encoded, value, content_type, content_encoding, expires_at }.write(&mut text);
         if text.len() > kvnode_api::limits::MAX_BATCH_BYTES {
@@ -176,7 +175,7 @@ impl<'a> EntryCollector<'a> {
 
 /// Decodes the base64 text of the field or column `name`.
 pub(super) fn decode_base64(name: &str, text: &str) -> Result<Vec<u8>, String> {
-    STANDARD.decode(text).map_err(|_| format!("the {name} is not base64"))
+    value_text::decode(text).map_err(|_| format!("the {name} is not base64"))
 }
 
 /// Decodes a value of a format whose default is plain text.

@@ -185,7 +185,7 @@ fn listing(plan: &Plan, snapshot: &Snapshot) -> String {
         if let StepAction::Delete { found } = &step.action
             && let Spec::SecurityGroupRule(rule) = &found.spec
         {
-            step.name = snapshot.observed.describe_rule(rule).replace(infra::terminal::is_unsafe_char, " ");
+            step.name = snapshot.observed.describe_rule(rule).replace(text_file::terminal::is_unsafe_char, " ");
         }
     }
     plan.listing()

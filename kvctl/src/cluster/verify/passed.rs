@@ -40,7 +40,7 @@ fn rules(network: ObservedNetwork<'_>, document: &VerifyDocument) -> Vec<String>
         let is_checked = groups.any(|group| group.id == rule.group.to_string());
         if is_checked && !document.findings.iter().any(|finding| finding.because.contains(&found.id)) {
             let text = redact_text(&observed.describe_rule(rule), network.sensitive);
-            rules.push((rule.direction, text.replace(infra::terminal::is_unsafe_char, " ")));
+            rules.push((rule.direction, text.replace(text_file::terminal::is_unsafe_char, " ")));
         }
     }
 

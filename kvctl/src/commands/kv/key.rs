@@ -83,9 +83,7 @@ pub(crate) fn decode(text: &[u8], encoding: KeyEncoding) -> Result<Vec<u8>, Comm
 #[must_use]
 pub(crate) fn encode(bytes: &[u8], encoding: KeyEncoding) -> Option<String> {
     match encoding {
-        KeyEncoding::Text => {
-            std::str::from_utf8(bytes).ok().filter(|text| !text.chars().any(char::is_control)).map(str::to_owned)
-        }
+        KeyEncoding::Text => formats::printed::plain_key(bytes).map(str::to_owned),
         KeyEncoding::Percent => Some(key_text::encode(bytes)),
         KeyEncoding::Base64 => Some(STANDARD.encode(bytes)),
     }

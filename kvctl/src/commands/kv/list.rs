@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::io::IsTerminal;
 use std::os::unix::ffi::OsStrExt;
 
+use formats::printed;
 use kvclient::{Form, ListQuery};
 use kvnode_api::key_text;
 use kvnode_api::types::{CommonPrefix, ListItem, times};
@@ -94,9 +95,9 @@ pub(super) async fn run(session: &Session, list: &KeyListArgs) -> Result<Exit, C
     };
     if let Some(delimiter) = &list.delimiter {
         let delimiter = decode(delimiter.as_bytes(), encoding)?;
-        keys::list::run_delimited(&client, query, &delimiter, |entry| printer.print(entry)).await?;
+        keys::list::run_delimited(&client, query, &delimiter, |page| printer.print_page(page)).await?;
     } else {
-        keys::list::run(&client, query, |item| printer.print(DelimitedEntry::Key(item))).await?;
+        keys::list::run(&client, query, |page| printer.print_page(page)).await?;
     }
 
     printer.finish()?;
@@ -116,7 +117,16 @@ struct KeyPrinter<'a> {
 }
 
 impl KeyPrinter<'_> {
-    fn print(&mut self, mut entry: DelimitedEntry) -> Result<(), CommandError> {
+    fn print_page(&mut self, entries: Vec<DelimitedEntry>) -> Result<(), CommandError> {
+        let mut lines = Vec::with_capacity(entries.len());
+        for entry in entries {
+            self.add(entry, &mut lines)?;
+        }
+        self.session.ui.lines(&lines)?;
+        self.session.ui.stop_if_output_closed()
+    }
+
+    fn add(&mut self, mut entry: DelimitedEntry, lines: &mut Vec<String>) -> Result<(), CommandError> {
         // JSON keeps the server's percent-encoding unless another encoding was requested.
         if self.session.is_machine_readable()
             && let Some(encoding) = self.requested_encoding
@@ -127,24 +137,38 @@ impl KeyPrinter<'_> {
             }
         }
 
-        match self.session.settings.output {
-            OutputMode::Json => self.json_entries.push(entry),
-            OutputMode::Jsonl => self.session.ui.json_line(&entry)?,
-            OutputMode::Table => self.print_row(&entry)?,
+        match (self.session.settings.output, entry) {
+            (OutputMode::Json, entry) => self.json_entries.push(entry),
+            (OutputMode::Jsonl, DelimitedEntry::Key(item)) => lines.push(printed::item_json(&item)),
+            (OutputMode::Jsonl, DelimitedEntry::Prefix(common)) => lines.push(printed::prefix_json(&common)),
+            (OutputMode::Table, entry) => self.add_row(&entry, lines)?,
         }
-        self.session.ui.stop_if_output_closed()
+        Ok(())
     }
 
-    fn print_row(&mut self, entry: &DelimitedEntry) -> Result<(), CommandError> {
+    /// Adds a key's row, with its size and TTL if they are known.
+    fn add_row(&mut self, entry: &DelimitedEntry, lines: &mut Vec<String>) -> Result<(), CommandError> {
         if self.is_first_row && self.is_long {
-            self.session.ui.line(row("size", "expires", "key"))?;
+            lines.push(row("size", "expires", "key"));
         }
         self.is_first_row = false;
 
-        let fits_encoding = print_key(self.session, self.requested_encoding.unwrap_or_default(), entry, self.is_long)?;
-        if !fits_encoding {
-            self.unprintable_keys += 1;
-        }
+        let (DelimitedEntry::Key(ListItem { key, .. }) | DelimitedEntry::Prefix(CommonPrefix { prefix: key, .. })) =
+            entry;
+        let shown =
+            encode(&decode_listed_key(key)?, self.requested_encoding.unwrap_or_default()).unwrap_or_else(|| {
+                // The server lists keys percent-encoded.
+                self.unprintable_keys += 1;
+                key.clone()
+            });
+
+        lines.push(match entry {
+            DelimitedEntry::Key(item @ ListItem { size: Some(size), .. }) => {
+                row(&format_bytes(*size), &format_remaining_ttl(item, clock::wall_micros()), &shown)
+            }
+            DelimitedEntry::Prefix(_) if self.is_long => row("-", "-", &shown),
+            _ => shown,
+        });
         Ok(())
     }
 
@@ -192,28 +216,6 @@ fn key_or_prefix(entry: &mut DelimitedEntry) -> &mut String {
         DelimitedEntry::Key(item) => &mut item.key,
         DelimitedEntry::Prefix(common) => &mut common.prefix,
     }
-}
-
-/// Prints a key, with its size and TTL if known. Returns false if it had to fall back to percent-encoding.
-fn print_key(
-    session: &Session,
-    encoding: KeyEncoding,
-    entry: &DelimitedEntry,
-    is_long: bool,
-) -> Result<bool, CommandError> {
-    let (DelimitedEntry::Key(ListItem { key, .. }) | DelimitedEntry::Prefix(CommonPrefix { prefix: key, .. })) = entry;
-    // The server lists keys percent-encoded, so `key` itself is the fallback.
-    let reencoded = encode(&decode_listed_key(key)?, encoding);
-    let shown = reencoded.as_deref().unwrap_or(key);
-
-    match entry {
-        DelimitedEntry::Key(item @ ListItem { size: Some(size), .. }) => {
-            session.ui.line(row(&format_bytes(*size), &format_remaining_ttl(item, clock::wall_micros()), shown))?;
-        }
-        DelimitedEntry::Prefix(_) if is_long => session.ui.line(row("-", "-", shown))?,
-        _ => session.ui.line(shown)?,
-    }
-    Ok(reencoded.is_some())
 }
 
 /// Formats a value's remaining TTL.

@@ -6,12 +6,11 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use formats::printed::{event_json, preview_value};
 use kvclient::Event;
 use kvnode_api::key_text;
 use kvnode_api::types::ListItem;
-use serde::Serialize;
+use kvnode_api::value_text;
 
 use super::key::{KeyEncoding, decode, encode};
 use crate::data::keys;
@@ -20,9 +19,6 @@ use crate::data::keys::watch::WatchedKeys;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
-
-/// Maximum number of characters of a value in text output.
-const MAX_PREVIEW_CHARS: usize = 60;
 
 /// Stream changes.
 #[derive(Debug, clap::Args)]
@@ -48,14 +44,6 @@ pub struct WatchArgs {
     pub key_encoding: KeyEncoding,
 }
 
-/// An event as a line of JSON.
-#[derive(Serialize)]
-struct WatchEventJson<'a> {
-    event: &'static str,
-    #[serde(flatten)]
-    item: Option<&'a ListItem>,
-}
-
 pub(super) async fn run(session: &Session, watch: &WatchArgs) -> Result<Exit, CommandError> {
     let bytes = decode(watch.key.as_ref().unwrap_or(&watch.prefix).as_bytes(), watch.key_encoding)?;
     let target = if watch.key.is_some() { WatchedKeys::Key(&bytes) } else { WatchedKeys::Prefix(&bytes) };
@@ -65,39 +53,39 @@ pub(super) async fn run(session: &Session, watch: &WatchArgs) -> Result<Exit, Co
         return keys::exec::run(session, target, &WatchActions { script, file, changes_only: watch.changes_only })
             .await;
     }
-    let on_event = async |event: &Event| {
-        print_event(session, watch.key_encoding, event)?;
+    let on_events = async |events: &[Event]| {
+        print_events(session, watch.key_encoding, events)?;
         session.ui.stop_if_output_closed()
     };
     let with_current_values = !watch.changes_only;
     // The watch returns only with an error, so its success type has no value to match.
-    match keys::watch::run(session, target, with_current_values, on_event).await? {}
+    match keys::watch::run(session, target, with_current_values, on_events).await? {}
 }
 
-fn print_event(session: &Session, encoding: KeyEncoding, event: &Event) -> Result<(), CommandError> {
-    let (name, item) = match event {
-        Event::Put(item) => ("put", Some(item)),
-        Event::Delete(item) => ("delete", Some(item)),
-        Event::Reset => ("reset", None),
-        Event::Complete => ("complete", None),
-    };
-    if session.is_machine_readable() {
-        return session.ui.json_line(&WatchEventJson { event: name, item });
-    }
-    match item {
-        Some(item) => session.ui.line(format_change(name, item, encoding)?),
-        None if *event == Event::Reset => {
+fn print_events(session: &Session, encoding: KeyEncoding, events: &[Event]) -> Result<(), CommandError> {
+    let mut lines = Vec::new();
+    for event in events {
+        let (name, item) = match event {
+            Event::Put(item) => ("put", Some(item)),
+            Event::Delete(item) => ("delete", Some(item)),
+            Event::Reset => ("reset", None),
+            Event::Complete => ("complete", None),
+        };
+        if session.is_machine_readable() {
+            lines.push(event_json(name, item));
+        } else if let Some(item) = item {
+            lines.push(format_change(name, item, encoding)?);
+        } else if *event == Event::Reset {
+            session.ui.lines(&std::mem::take(&mut lines))?;
             session.ui.note(
                 "some changes may have been missed; all current values follow, and keys that are not \
                 listed no longer exist",
             );
-            Ok(())
         }
-        None => Ok(()),
     }
+    session.ui.lines(&lines)
 }
 
-/// Formats a change, showing the start of a text value or the size of a binary one.
 fn format_change(event_name: &str, item: &ListItem, encoding: KeyEncoding) -> Result<String, CommandError> {
     let unreadable = |error: &dyn std::error::Error| {
         CommandError::failed("the server sent a change that cannot be read").because(error)
@@ -111,17 +99,8 @@ fn format_change(event_name: &str, item: &ListItem, encoding: KeyEncoding) -> Re
         return Ok(format!("{event_name:<6}  {key}{why}"));
     };
 
-    let value = STANDARD.decode(value).map_err(|error| unreadable(&error))?;
+    let value = value_text::decode(value).map_err(|error| unreadable(&error))?;
     Ok(format!("{event_name:<6}  {key}  {}", preview_value(&value)))
-}
-
-fn preview_value(value: &[u8]) -> String {
-    let printable = std::str::from_utf8(value).ok().filter(|text| !text.chars().any(infra::terminal::is_unsafe_char));
-    let Some(text) = printable else { return format!("({} bytes)", value.len()) };
-    match text.char_indices().nth(MAX_PREVIEW_CHARS) {
-        Some((end, _)) => format!("{}… ({} bytes)", &text[..end], value.len()),
-        None => text.to_owned(),
-    }
 }
 
 #[cfg(test)]
@@ -137,7 +116,7 @@ mod tests {
         check("put", r#""key":"a%20b","value":"aGk=""#, "put     a b  hi");
         check("put", r#""key":"%FF","value":"/w==""#, "put     %FF  (1 bytes)");
         check("put", r#""key":"a","value":"YQpi""#, "put     a  (3 bytes)");
-        let long = format!(r#""key":"a","value":"{}""#, STANDARD.encode("x".repeat(61)));
+        let long = format!(r#""key":"a","value":"{}""#, value_text::encode(&[b'x'; 61]));
         check("put", &long, &format!("put     a  {}… (61 bytes)", "x".repeat(60)));
         check("delete", r#""key":"a""#, "delete  a");
         let expired = r#""key":"a","expires_at":"2026-01-31T13:30:00Z""#;

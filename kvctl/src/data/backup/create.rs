@@ -241,9 +241,8 @@ impl BackupTransfer<'_> {
 
             let page = writer.page(items, clock::wall_micros());
             let page = page.ok_or_else(|| CommandError::failed("a node listed a key without its value"))?;
-            let mut text = std::mem::take(&mut pending_header);
-            text.extend_from_slice(&page);
-            self.put(text).await?;
+            let header = std::mem::take(&mut pending_header);
+            self.put(if header.is_empty() { page } else { [header, page].concat() }).await?;
             // Once a page is written, the part is worth keeping, but `--resume` can continue only a plain backup.
             if let BackupSink::File(part) = self.sink {
                 part.keep_on_drop = !self.options.compress && self.options.encrypt_to.is_empty();

@@ -53,18 +53,14 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
         session.ui.warn(format!("warning: {warning}"));
     }
 
-    let staging_error = |error| temp_file_error(&error);
-    let mut staged = StagedEntries::open(staging_file, &report).map_err(staging_error)?;
-    let duplicates = staged.duplicates();
+    let mut staged =
+        StagedEntries::open(staging_file, &temp_file(session)?, &report).map_err(|error| temp_file_error(&error))?;
+    let total = staged.keys;
+    let duplicates = report.selection.keys - total;
     if duplicates > 0 {
         session.ui.note(format!("{duplicates} entries are skipped, because a later entry has the same key"));
     }
-    let total = report.selection.keys - duplicates;
     let prefix = report.selection.common_prefix();
-    // The entries are compared with a listing of the cluster, and an undo file is written in that order too.
-    if (options.overwrite || options.dry_run) && report.is_unsorted {
-        staged = staged.sorted(temp_file(session)?).map_err(staging_error)?;
-    }
 
     if options.dry_run {
         let client = preflight::dry_run_client(session, prefix).await?;

@@ -35,7 +35,7 @@ use crate::error::CommandError;
 use crate::session::Session;
 
 /// The server-side timeout of one page or batch, about a hundred times the usual duration.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a call is retried. A restarting node returns within this time; a longer failure needs an operator.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay before the first retry. It doubles up to [`MAX_BACKOFF`].

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use kvclient::{Client, ListQuery};
+use kvclient::{Client, ListQuery, PageAhead};
 use kvnode_api::types::ListItem;
 
 use super::{REQUEST_TIMEOUT, RETRY_TIMEOUT, RetryState, is_retryable};
@@ -22,13 +22,16 @@ pub(crate) struct PageCursor {
     /// Whether the last page was returned.
     pub(super) is_done: bool,
     retry_timeout: Duration,
+    /// Whether the pages follow each other, so that the next one is worth reading ahead.
+    is_sequential: bool,
+    ahead: Option<PageAhead>,
 }
 
 impl PageCursor {
     /// Starts a listing with the range and form of `query`.
     pub(crate) fn new(client: Client, query: ListQuery) -> Self {
         let query = ListQuery { limit: Some(PAGE_SIZE), timeout: Some(REQUEST_TIMEOUT), ..query };
-        Self { client, query, is_done: false, retry_timeout: Duration::ZERO }
+        Self { client, query, is_done: false, retry_timeout: Duration::ZERO, is_sequential: true, ahead: None }
     }
 
     /// Makes the next page start at this key.
@@ -36,6 +39,7 @@ impl PageCursor {
         self.query.start = Some(key.to_vec());
         self.query.cursor = None;
         self.is_done = false;
+        self.is_sequential = false;
     }
 
     /// Returns the next page, which may be empty, or `None` after the last.
@@ -46,7 +50,10 @@ impl PageCursor {
 
         let mut attempts = RetryState::begin(self.client.clone(), self.retry_timeout);
         let page = loop {
-            match attempts.client.list(&self.query).await {
+            let (client, query) = (&attempts.client, &self.query);
+            let listing =
+                if self.is_sequential { client.list_ahead(query, &mut self.ahead) } else { client.list(query) };
+            match listing.await {
                 Ok(page) => break page,
                 // `back_off` sleeps before the next attempt, or returns false if the time for retries is up.
                 Err(error) if is_retryable(&error) && attempts.back_off().await => {}

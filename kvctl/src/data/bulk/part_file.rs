@@ -15,6 +15,7 @@ use formats::retention;
 
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::platform;
 
 pub(crate) const PART_SUFFIX: &str = ".part";
 /// The age after which the leftover of any cluster or prefix is removed, in microseconds: a day.
@@ -97,7 +98,10 @@ impl PartFile {
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), CommandError> {
         let written = self.file.write_all(bytes);
-        written.map_err(|error| self.abandon(&error))
+        written.map_err(|error| self.abandon(&error))?;
+        // The final sync then has little left to wait for.
+        platform::start_writeback(&self.file);
+        Ok(())
     }
 
     /// Syncs the file and renames it to its final path.

@@ -16,7 +16,9 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 
 /// Maximum number of batches in flight, enough to keep all nodes busy despite network latency.
-const MAX_IN_FLIGHT: usize = 8;
+const MAX_IN_FLIGHT: usize = 16;
+/// The size at which a batch ends. It is below the server's limit, so that all batches in flight fit a slow link.
+const BATCH_BYTES: usize = MAX_BATCH_BYTES / 4;
 /// Maximum number of refused operations listed by key. The others are only counted.
 pub(super) const MAX_LISTED_KEYS: usize = 5;
 /// Bytes of an operation besides its key, value and media type: field names, ETag, expiry time, idempotency key.
@@ -65,7 +67,7 @@ impl BatchSender {
     /// A batch failed permanently or ran out of retries. Operations in flight may have been applied.
     pub(crate) async fn push(&mut self, operation: BatchOperation) -> Result<(), CommandError> {
         let bytes = estimated_bytes(&operation);
-        let is_full = self.batch.len() == MAX_BATCH_OPERATIONS || self.bytes + bytes > MAX_BATCH_BYTES;
+        let is_full = self.batch.len() == MAX_BATCH_OPERATIONS || self.bytes + bytes > BATCH_BYTES;
         if is_full && !self.batch.is_empty() {
             self.send().await?;
         }

@@ -74,7 +74,7 @@ pub(crate) async fn delete_prefix(
     let client = bulk::client(session)?.listing_history(true);
     let prefix_text = key_text::encode(prefix);
     let query = ListQuery { prefix: prefix.to_vec(), ..ListQuery::default() };
-    let count = count_keys(session, PageCursor::new(client.clone(), query.clone())).await?;
+    let count = count_keys(session, &client, &query).await?;
     let what =
         if prefix_text.is_empty() { "all keys".to_owned() } else { format!("keys with the prefix {prefix_text}") };
 
@@ -189,12 +189,7 @@ async fn delete_saved(
     Ok(tally)
 }
 
-async fn count_keys(session: &Session, mut pages: PageCursor) -> Result<u64, CommandError> {
-    let task = session.ui.progress().task("count");
-    let mut count = 0;
-    while let Some(items) = pages.next().await? {
-        count += items.len() as u64;
-        task.waiting(&pluralize(count, "key"));
-    }
-    Ok(count)
+async fn count_keys(session: &Session, client: &Client, query: &ListQuery) -> Result<u64, CommandError> {
+    let _task = session.ui.progress().task("count");
+    Ok(client.count(&ListQuery { timeout: Some(bulk::REQUEST_TIMEOUT), ..query.clone() }).await?)
 }

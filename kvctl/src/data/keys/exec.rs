@@ -39,14 +39,14 @@ pub(crate) async fn run(
     let mut file = actions.file.map(|path| WatchedFile::open(path, has_script)).transpose()?;
     let mut tracker = ChangeTracker::new(actions.changes_only);
     let mut is_first_event = true;
-    let on_event = async |event: &Event| {
+    let on_events = async |events: &[Event]| {
         // A watch first sends the current values, and then `Complete`.
-        let has_no_values = is_first_event && *event == Event::Complete;
+        let has_no_values = is_first_event && events.first() == Some(&Event::Complete);
         if has_no_values && file.is_some() {
             session.ui.note("the key does not exist; waiting for its first value");
         }
         is_first_event = false;
-        for change in tracker.apply(event) {
+        for change in events.iter().flat_map(|event| tracker.apply(event)) {
             if let Some(file) = &mut file {
                 update_file(session, file, actions.script, change).await?;
             } else if let Some(script) = actions.script {
@@ -59,7 +59,7 @@ pub(crate) async fn run(
     // The tracker needs the current values even with `--changes-only`.
     let with_values = true;
     // The watch returns only with an error, so its success type has no value to match.
-    match watch::run(session, target, with_values, on_event).await? {}
+    match watch::run(session, target, with_values, on_events).await? {}
 }
 
 /// Writes a changed value to the file, and runs the script. Unless the script succeeds, the change stays marked as

@@ -1,4 +1,4 @@
-//! Lists a range of keys up to a limit, and hands each key on as soon as its page has arrived.
+//! Lists a range of keys up to a limit, and hands each page on as soon as it has arrived.
 //!
 //! Unlike `bulk::PageCursor` it does not retry, because a person is waiting and has chosen the timeout.
 
@@ -16,15 +16,22 @@ const PAGE_SIZE_WITH_VALUES: usize = 100;
 pub(crate) async fn run(
     client: &Client,
     mut query: ListQuery,
-    mut on_key: impl FnMut(ListItem) -> Result<(), CommandError>,
+    mut on_page: impl FnMut(Vec<DelimitedEntry>) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let page_size = if query.values { PAGE_SIZE_WITH_VALUES } else { PAGE_SIZE };
     let mut remaining = query.limit.unwrap_or(usize::MAX);
+    let mut ahead = None;
     while remaining > 0 {
         query.limit = Some(remaining.min(page_size));
-        let page = client.list(&query).await?;
+        let needs_another_full_page = remaining >= 2 * page_size;
+        let page = if needs_another_full_page || ahead.is_some() {
+            client.list_ahead(&query, &mut ahead)
+        } else {
+            client.list(&query)
+        }
+        .await?;
         remaining = remaining.saturating_sub(page.items.len());
-        page.items.into_iter().try_for_each(&mut on_key)?;
+        on_page(page.items.into_iter().map(DelimitedEntry::Key).collect())?;
         match page.next {
             Some(next) => query.cursor = Some(next),
             None => break,
@@ -57,7 +64,7 @@ pub(crate) async fn run_delimited(
     client: &Client,
     mut query: ListQuery,
     delimiter: &[u8],
-    mut on_entry: impl FnMut(DelimitedEntry) -> Result<(), CommandError>,
+    mut on_page: impl FnMut(Vec<DelimitedEntry>) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let page_size = if query.values { PAGE_SIZE_WITH_VALUES } else { PAGE_SIZE };
     let mut remaining = query.limit.unwrap_or(usize::MAX);
@@ -69,7 +76,7 @@ pub(crate) async fn run_delimited(
         entries.sort_by_cached_key(DelimitedEntry::decoded_key);
 
         remaining = remaining.saturating_sub(entries.len());
-        entries.into_iter().try_for_each(&mut on_entry)?;
+        on_page(entries)?;
         match page.next {
             Some(next) => query.cursor = Some(next),
             None => break,

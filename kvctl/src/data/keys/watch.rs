@@ -24,13 +24,13 @@ pub(crate) enum WatchedKeys<'a> {
     Prefix(&'a [u8]),
 }
 
-/// Hands every event to `each`, beginning with the current values if `with_values` is set.
+/// Hands the events that arrive together to `each`, beginning with the current values if `with_values` is set.
 /// It also reports any loss of quorum, and returns only with an error.
 pub(crate) async fn run(
     session: &Session,
     target: WatchedKeys<'_>,
     with_values: bool,
-    each: impl AsyncFnMut(&Event) -> Result<(), CommandError>,
+    each: impl AsyncFnMut(&[Event]) -> Result<(), CommandError>,
 ) -> Result<Infallible, CommandError> {
     let client = session.client(START_TIMEOUT)?.balanced();
     let watching = match target {
@@ -46,25 +46,31 @@ pub(crate) async fn run(
 async fn follow(
     session: &Session,
     mut watching: Watching,
-    mut on_event: impl AsyncFnMut(&Event) -> Result<(), CommandError>,
+    mut on_events: impl AsyncFnMut(&[Event]) -> Result<(), CommandError>,
 ) -> Result<Infallible, CommandError> {
     let mut has_reported_loss = false;
     loop {
-        match watching.next_event().await {
-            Ok(event) => {
-                has_reported_loss = false;
-                on_event(&event).await?;
-            }
-            // Only a watch that has started is retried. It has a cursor from the moment that a node accepts it.
-            Err(error) if watching.cursor().is_some() && is_temporary(&error) => {
-                if !has_reported_loss {
-                    has_reported_loss = true;
-                    session.ui.note(format!("no node has resumed the watch yet: {error}"));
-                }
-                clock::sleep(RETRY_DELAY).await;
-            }
-            Err(error) => return Err(error.into()),
+        let mut events = Vec::new();
+        let mut next = Some(watching.next_event().await);
+        while let Some(Ok(event)) = next {
+            events.push(event);
+            next = watching.received_event();
         }
+        if !events.is_empty() {
+            has_reported_loss = false;
+            on_events(&events).await?;
+        }
+
+        let Some(Err(error)) = next else { continue };
+        // Only a watch that has started is retried. It has a cursor from the moment that a node accepts it.
+        if watching.cursor().is_none() || !is_temporary(&error) {
+            return Err(error.into());
+        }
+        if !has_reported_loss {
+            has_reported_loss = true;
+            session.ui.note(format!("no node has resumed the watch yet: {error}"));
+        }
+        clock::sleep(RETRY_DELAY).await;
     }
 }
 

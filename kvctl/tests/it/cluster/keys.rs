@@ -145,3 +145,22 @@ fn increments_and_puts_can_keep_the_expiry_time() {
     local.exits(13, "kv put n 5 --keep-ttl --create");
     assert_eq!(local.succeeds("kv get n"), "text");
 }
+
+#[test]
+fn a_listing_is_whole_at_any_limit_and_for_a_reader_that_pauses_past_its_timeout() {
+    let local = LocalTestCluster::started();
+    let keys: Vec<String> = (0..3500).map(|number| format!("{number:0100}")).collect();
+    let unsorted: String = keys.iter().rev().map(|key| format!("{{\"key\":\"{key}\",\"value\":\"AA==\"}}\n")).collect();
+    assert!(run_with_input(&local, "kv import - --overwrite", unsorted.as_bytes()).status.success());
+
+    for limit in [999, 1000, 1001, 1999, 2000, 2001, 3000, 3500, 5000] {
+        let listed = String::from_utf8(stdout(&local, &format!("kv list --limit {limit}"))).expect("text");
+        assert!(listed.lines().eq(keys.iter().take(limit)), "{limit}");
+    }
+
+    // A page is larger than a pipe, so kvctl blocks while it has asked for the next one.
+    let paused = local.command("kv list --timeout 2s").stdout(Stdio::piped()).spawn().expect("kvctl runs");
+    kvnode_runtime::clock::pause_thread(std::time::Duration::from_secs(6));
+    let output = paused.wait_with_output().expect("it ends");
+    assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).lines().eq(&keys));
+}

@@ -11,14 +11,13 @@ mod renew;
 
 use std::num::NonZeroU32;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::{future, stream};
 use http::StatusCode;
 use http::request::Parts;
 use kvnode_api::put;
+use kvnode_api::value_text;
 
 use self::idempotency::BatchRetries;
 use self::order::PlacedOperation;
@@ -404,7 +403,7 @@ fn read_result(got: ReadResult) -> Result<BatchResult, ApiError> {
     let type_and_encoding = value.content_type.as_deref().map(media::split);
     Ok(BatchResult {
         etag: Some(outcome::format_etag(stamp)),
-        value: Some(STANDARD.encode(&value.bytes)),
+        value: Some(value_text::encode(&value.bytes)),
         content_type: type_and_encoding.map(|(content_type, _)| content_type.to_owned()),
         content_encoding: type_and_encoding.and_then(|(_, coding)| coding).map(str::to_owned),
         ..empty_result(StatusCode::OK)

@@ -46,6 +46,9 @@ const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering")
 const RECONNECT_DELAY_MILLIS: u32 = 1000;
 /// An event up to this size is copied into one chunk with its id. A larger one stays shared between its watchers.
 const MAX_COPIED_EVENT_BYTES: usize = 1024;
+/// The limits of a chunk with several events. One such chunk for each watch fits into a connection's unsent bytes.
+const MAX_JOINED_TEXTS: usize = 16;
+const MAX_JOINED_BYTES: usize = 28 << 10;
 
 /// Whether a listing request has the path or the parameter of a watch.
 pub(super) fn is_watch_request(parts: &Parts) -> bool {
@@ -161,8 +164,15 @@ pub(super) async fn watch<S: NodeService>(
         let _watch_slot = &watch_slot;
         stream::iter(render_notice(notice, is_generated_client).into_iter().filter(|text| !text.is_empty()))
     });
+    let texts = texts.ready_chunks(MAX_JOINED_TEXTS).flat_map(|ready| stream::iter(join_small_texts(ready)));
     response.extensions_mut().insert(ResponseEvents::new(stream::iter([preamble]).chain(texts)));
     Ok(response)
+}
+
+/// Joins the texts that are ready together, because each chunk costs both ends more than copying a small event.
+fn join_small_texts(texts: Vec<Bytes>) -> Vec<Bytes> {
+    let bytes: usize = texts.iter().map(Bytes::len).sum();
+    if texts.len() > 1 && bytes <= MAX_JOINED_BYTES { vec![texts.concat().into()] } else { texts }
 }
 
 /// Renders the first lines of a stream: the reconnect delay, and an initial id.

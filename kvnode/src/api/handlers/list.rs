@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::TryFutureExt as _;
 use http::HeaderValue;
 use http::request::Parts;
-use kvnode_api::headers::KV_CLUSTER;
+use kvnode_api::headers::{KV_CLUSTER, KV_NEXT};
 use protocol::key::Key;
 use protocol::record::{Content, Record};
 use serde::Serialize;
@@ -51,7 +51,8 @@ const WORK_PER_KEY: usize = 64;
 /// GET of a page of keys.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/kv", operation_id = "listKeys", tag = "data", params(super::openapi::ListKeys, super::openapi::PlusSign), responses(
     (status = 200, description = "One page; follow `next` until it is absent", body = Listing,
-     headers(("kv-epoch" = u64, description = "Ring epoch"), ("kv-cluster" = String, description = "Cluster id"))),
+     headers(("kv-epoch" = u64, description = "Ring epoch"), ("kv-cluster" = String, description = "Cluster id"),
+             ("kv-next" = String, description = "The same as `next`"))),
     (status = "default", response = super::openapi::ProblemAnswer))))]
 pub(super) async fn list<S: NodeService>(
     api: &Api<S>,
@@ -159,7 +160,9 @@ async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFie
     // The items are encoded one by one into the place of the empty `listing.items`.
     let estimated_bytes = items.iter().map(|(key, record)| estimate_item_bytes(key, fields.value_bytes(record))).sum();
     let items = items.into_iter().filter_map(move |(key, record)| build_item(&key, record, fields));
-    json_with_items(&listing, items, estimated_bytes).await
+    let mut response = json_with_items(&listing, items, estimated_bytes).await;
+    response.headers_mut().extend(listing.next.map(|cursor| (KV_NEXT, header_value(cursor))));
+    response
 }
 
 fn encode_prefix(prefix: Vec<u8>) -> CommonPrefix {

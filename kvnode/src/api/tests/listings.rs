@@ -51,3 +51,19 @@ async fn listings_carry_the_cluster_id_also_for_a_limited_token() {
         assert_eq!(response.headers["kv-cluster"], view["cluster"].as_str().unwrap(), "{query}");
     }
 }
+
+#[tokio::test]
+async fn the_cursor_is_also_in_a_header() {
+    let api = api(&FakeNode::default(), Limits::default());
+    for key in ["a/1", "a/2", "b"] {
+        send_request(&api, &format!("PUT /v1/kv/{key}"), &[], "v").await;
+    }
+    for (query, has_next) in
+        [("limit=1", true), ("limit=1&form=records", true), ("limit=1&delimiter=/", true), ("", false)]
+    {
+        let response = send_request(&api, &format!("GET /v1/kv?{query}"), &[], "").await;
+        let header = response.headers.get("kv-next").map(|cursor| cursor.to_str().unwrap());
+        let page: serde_json::Value = serde_json::from_str(&response.text()).unwrap();
+        assert_eq!((header.is_some(), header), (has_next, page["next"].as_str()), "{query}");
+    }
+}

@@ -11,6 +11,7 @@
 //! Only the replicas in this node's zone send values. If another zone has a newer version of a key, the next round
 //! starts at that key, and all replicas send values in the remaining rounds.
 
+use std::cmp::Ordering;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -191,7 +192,7 @@ pub(in crate::node) struct MergedRecord {
     pub(in crate::node) record: Record,
     pub(in crate::node) holders: HolderCounts,
     /// Whether only replicas that left their values out have this record.
-    lacks_value: bool,
+    pub(in crate::node) lacks_value: bool,
 }
 
 /// How many of the asked replicas have a key.
@@ -435,7 +436,7 @@ fn merge(pages: impl Iterator<Item = ReplicaPage>) -> MergedPage {
                 complete_until = Some(page_end);
             }
         }
-        records = merge_page(records, items, lacks_values);
+        merge_page(&mut records, items, lacks_values);
     }
 
     if let Some(end) = &complete_until {
@@ -444,31 +445,33 @@ fn merge(pages: impl Iterator<Item = ReplicaPage>) -> MergedPage {
     MergedPage { records, next: complete_until.map(Bytes::from) }
 }
 
-/// Merges one replica's `items` into the records of the pages `before` it. Both are in key order. `lacks_value` means
-/// that this replica sent only versions.
-fn merge_page(
-    before: Vec<(Key, MergedRecord)>,
-    items: Vec<(Key, Record)>,
-    lacks_value: bool,
-) -> Vec<(Key, MergedRecord)> {
-    let mut merged = Vec::with_capacity(before.len().max(items.len()));
-    let mut before = before.into_iter().peekable();
+/// Merges one replica's `items` into the `records` of earlier pages. Both are in key order. `lacks_value` means that this
+/// replica sent only versions.
+fn merge_page(records: &mut Vec<(Key, MergedRecord)>, items: Vec<(Key, Record)>, lacks_value: bool) {
+    let earlier_count = records.len();
+    records.reserve(items.len().saturating_sub(earlier_count));
 
+    // Replicas usually list the same keys, so the records stay in their places.
+    let mut position = 0;
     for (key, record) in items {
-        while let Some(smaller) = before.next_if(|(other, _)| *other < key) {
-            merged.push(smaller);
-        }
-        let Some((_, mut held)) = before.next_if(|(other, _)| *other == key) else {
-            merged.push((key, MergedRecord { record, holders: HolderCounts { listed: 1, newest: 1 }, lacks_value }));
-            continue;
+        let order = loop {
+            let order = records[..earlier_count].get(position).map_or(Ordering::Greater, |(other, _)| other.cmp(&key));
+            position += usize::from(order.is_le());
+            if order.is_ge() {
+                break order;
+            }
         };
-
-        merge_record(&mut held, record, lacks_value);
-        merged.push((key, held));
+        if order.is_eq() {
+            merge_record(&mut records[position - 1].1, record, lacks_value);
+        } else {
+            records.push((key, MergedRecord { record, holders: HolderCounts { listed: 1, newest: 1 }, lacks_value }));
+        }
     }
 
-    merged.extend(before);
-    merged
+    if (1..records.len()).contains(&earlier_count) {
+        // The stable sort merges the two sorted runs in linear time.
+        records.sort_by(|(first, _), (second, _)| first.cmp(second));
+    }
 }
 
 /// Counts one more replica's `record` of a key, and keeps the newer of it and the record that is `held` so far. At
@@ -525,6 +528,21 @@ mod tests {
         for pages in [[own(), remote()], [remote(), own()]] {
             let lacking: Vec<_> = merge(pages.into_iter()).records.iter().map(|(_, held)| held.lacks_value).collect();
             assert_eq!(lacking, [true, false, false, true]);
+        }
+    }
+
+    #[test]
+    fn any_three_pages_merge_to_the_newest_record_of_each_key() {
+        const KEYS: [&str; 3] = ["a", "b", "c"];
+        // Each digit in base 3 is the time of one key on one replica, or 0 if the replica lacks it.
+        for digits in 0..3_u64.pow(9) {
+            let time = |replica: u32, key: u32| digits / 3_u64.pow(3 * replica + key) % 3;
+            let items = |time_of: &dyn Fn(u32) -> u64| -> Vec<_> {
+                KEYS.into_iter().zip((0..3).map(time_of)).filter(|(_, time)| *time > 0).collect()
+            };
+            let pages = (0..3).map(|replica| page(&items(&|key| time(replica, key)), false));
+            let newest = items(&|key| time(0, key).max(time(1, key)).max(time(2, key)));
+            check(pages.collect(), &newest, None);
         }
     }
 

@@ -66,6 +66,8 @@ struct Watcher {
     /// Whether the client's last cursor is older than the changes that it has received.
     owes_cursor: bool,
     cursors: CursorPacer,
+    /// See [`ListingRange::page_keys`].
+    page_keys: usize,
     /// The ring's epoch at the start of the watch, or at its last [`WatchNotice::RingChanged`].
     announced_epoch: EpochNumber,
     /// Set for a watch of one key.
@@ -126,6 +128,7 @@ pub(in crate::node) async fn watch(
         pending_step: None,
         owes_cursor: true,
         cursors: CursorPacer::default(),
+        page_keys: initial_values::MAX_PAGE_KEYS,
         announced_epoch,
         key_view,
         key_feeds: None,
@@ -375,14 +378,15 @@ impl Watcher {
     }
 
     /// Runs a read step. Returns false if too few nodes reply, or if no memory is available before the next heartbeat.
-    async fn read(&self, step: &ViewerStep<Arc<WatchedChange>>) -> bool {
+    async fn read(&mut self, step: &ViewerStep<Arc<WatchedChange>>) -> bool {
         let Some(ticket) = self.admit(READ_BYTES, clock::monotonic_now() + HEARTBEAT).await else { return false };
         let found = match (step, &self.subscription.scope) {
             (ViewerStep::List { start, is_quiet }, WatchScope::Prefix(_)) => {
                 // A quiet listing supplements the feeds: it reports only expired values and writes in flight.
                 let expired_since = is_quiet.then_some(self.expired_since);
-                let range = ListingRange { start: start.clone(), end: &self.subscription.end, expired_since };
-                initial_values::read_page(&self.hub, &range).await
+                let (end, page_keys) = (&self.subscription.end, &mut self.page_keys);
+                let range = ListingRange { start: start.clone(), end, expired_since, page_keys };
+                initial_values::read_page(&self.hub, range).await
             }
             // For a watch of one key, a listing is also just a read of that key, and has no next page.
             (ViewerStep::Read(key), _) | (_, WatchScope::Key(key)) => {

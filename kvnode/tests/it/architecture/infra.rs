@@ -7,13 +7,12 @@ use crate::sources::crate_sources;
 /// Planning does not depend on applying, and only providers depend on a cloud.
 const INFRA: ImportRules = &[
     ("resource", &[]),
-    ("terminal", &[]),
     ("topology", &[]),
     ("network", &["packets", "resource", "topology"]),
     ("hosts", &["network::parse_cidr", "topology"]),
     ("spec", &["hosts", "network", "topology"]),
     ("processes", &["topology"]),
-    ("user_data", &["desired", "network", "terminal"]),
+    ("user_data", &["desired", "network"]),
     ("desired", &["network", "resource", "user_data"]),
     ("observed", &["resource"]),
     ("plan", &["observed", "resource", "topology::NodeName"]),
@@ -40,7 +39,7 @@ const INFRA: ImportRules = &[
         "comparison",
         &["desired", "network", "observed", "plan::translate", "resource", "verify::snapshot", "verify::terraform"],
     ),
-    ("verify", &["network", "observed", "packets", "plan", "resource", "terminal"]),
+    ("verify", &["network", "observed", "packets", "plan", "resource"]),
     ("terraform", &["network", "observed", "plan", "resource", "topology::NodeName"]),
     ("lib", &[]),
 ];

@@ -1,7 +1,7 @@
 //! Loads one running store with the loops of `kvctl bench`, and prints what it measured as JSON.
 //!
 //! `kvnode/benches/compare/run.py` starts the stores and passes a [`BenchmarkJob`] as the only argument. Each store has
-//! its own client, and `tasks` has the workloads other than puts and gets.
+//! its own client, and `tasks` has the workloads other than puts and gets. `drive scan PREFIX` runs `scan` instead.
 #![expect(clippy::print_stdout, reason = "its output is its purpose")]
 
 mod clients;
@@ -12,6 +12,7 @@ mod etcd;
 mod kvstore;
 mod protobuf;
 mod redis;
+mod scan;
 mod tasks;
 
 use std::cell::RefCell;
@@ -84,6 +85,12 @@ struct BenchmarkJob {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Error> {
+    if let [_, command, prefix] = &std::env::args().collect::<Vec<_>>()[..]
+        && command == "scan"
+    {
+        return scan::print_entries(prefix).await;
+    }
+
     let is_json_object = |argument: &String| argument.starts_with('{');
     let Some(job) = std::env::args().nth(1).filter(is_json_object) else {
         println!("nothing to drive; use: make bench-peers");

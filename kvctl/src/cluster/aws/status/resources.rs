@@ -117,5 +117,5 @@ fn render_difference(difference: &ResourceDifference) -> String {
 
 /// Anyone who may tag a resource chooses some of the text, so control characters are replaced.
 pub(super) fn render_row(label: &str, text: &str) -> String {
-    format!("  {label:<9}  {}", text.replace(infra::terminal::is_unsafe_char, " "))
+    format!("  {label:<9}  {}", text.replace(text_file::terminal::is_unsafe_char, " "))
 }

@@ -4,7 +4,7 @@ import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
-from ._client import AsyncClient
+from ._client import AsyncClient, Bound
 from ._drivers import Threads, run
 from ._keys import Entry
 from ._lock import AsyncLock
@@ -131,7 +131,7 @@ class Client:
     renew = _blocking(AsyncClient.renew)
     update = _blocking(AsyncClient.update)
     batch = _blocking(AsyncClient.batch)
-    items = _iterating(AsyncClient.items)
+    _entry_pages = _iterating(AsyncClient._entry_pages)
     keys = _iterating(AsyncClient.keys)
     count = _blocking(AsyncClient.count)
     watch = _wrap(AsyncClient.watch, WatchedMap)
@@ -140,6 +140,12 @@ class Client:
     election = _wrap(AsyncClient.election, Lock)
     leader = _blocking(AsyncClient.leader)
     close = _blocking(AsyncClient.close)
+
+    def items(self, prefix: str | bytes = "", *, start: Bound = None, end: Bound = None) -> Iterator[Entry]:
+        """Iterates over the entries under a prefix, like `AsyncClient.items`."""
+        # Running a coroutine for each entry would take a tenth of the time.
+        for entries in self._entry_pages(prefix, start, end):
+            yield from entries
 
     def __enter__(self) -> Self:
         return self

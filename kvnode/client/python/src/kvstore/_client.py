@@ -139,9 +139,7 @@ class AsyncClient:
 
         `start` is the first key of a range, and `end` the first key after it.
         """
-        async for page in self._pages({"prefix": prefix, "start": start, "end": end, "form": "records"}):
-            with parsing():
-                entries = [_keys.entry_of_item(item) for item in page["items"]]
+        async for entries in self._entry_pages(prefix, start, end):
             for entry in entries:
                 yield entry
 
@@ -196,6 +194,13 @@ class AsyncClient:
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    async def _entry_pages(self, prefix: str | bytes, start: Bound, end: Bound) -> AsyncIterator[list[Entry]]:
+        query = {"prefix": prefix, "start": start, "end": end, "form": "records", "limit": "1000"}
+        async for page in self._pages(query):
+            with parsing():
+                entries = [_keys.entry_of_item(item) for item in page["items"]]
+            yield entries
 
     async def _pages(self, query: dict[str, str | bytes | None]) -> AsyncIterator[dict[str, Any]]:
         while True:

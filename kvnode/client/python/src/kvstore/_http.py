@@ -30,6 +30,9 @@ CONNECT_SECONDS = 2.0
 IDLE_SECONDS = 60.0
 MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 CHUNK_BYTES = 64 * 1024
+TLS_RECORD_BYTES = 16 * 1024
+# Waiting for the socket costs more than reading a record, but other work must get its turn.
+MAX_RECORDS_PER_TURN = 16
 WOULD_BLOCK = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 # Each value says whether the socket has to become writable, and not readable, for the next step.
@@ -199,10 +202,17 @@ class Exchange:
                 if not connection.pending():
                     yield False
                 with suppress(*WOULD_BLOCK):
-                    data, self.last_progress = connection.recv(CHUNK_BYTES), now()
-                    if not data and not self.status:
-                        raise OSError("the connection was closed without a response")
-                    self._parser.receive_data(data)
+                    self._read_records(connection)
+
+    def _read_records(self, connection: ssl.SSLSocket) -> None:
+        for _ in range(MAX_RECORDS_PER_TURN):
+            data, self.last_progress = connection.recv(CHUNK_BYTES), now()
+            if not data and not self.status:
+                raise OSError("the connection was closed without a response")
+            self._parser.receive_data(data)
+            # Only the parser can tell whether a response has begun, and more rarely follows a short record.
+            if not self.status or len(data) < TLS_RECORD_BYTES:
+                return
 
     def _connect(self) -> Generator[bool, None, ssl.SSLSocket]:
         host = self._url.hostname or ""

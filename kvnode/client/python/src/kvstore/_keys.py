@@ -1,6 +1,6 @@
 """The requests for single keys, and the values that their responses describe."""
 
-import base64
+import binascii
 import math
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -89,9 +89,9 @@ def entry_of_reply(key: str | bytes, reply: Reply) -> Entry:
 
 
 def entry_of_item(item: dict[str, Any]) -> Entry:
-    etag, value = item["etag"], base64.b64decode(item["value"])
+    etag, value = item["etag"], binascii.a2b_base64(item["value"])
     version, expires_at = item["version"], _time(item.get("expires_at"))
-    return Entry(key_of(item["key"]), value, etag, version, expires_at, item.get("content_type"))
+    return Entry(item.get("text") or key_of(item["key"]), value, etag, version, expires_at, item.get("content_type"))
 
 
 def key_of(encoded: str) -> str:

@@ -5,6 +5,8 @@
 //! skipped, so the cost is proportional to the result. A walk returns a cursor after half of its timeout, or if a page
 //! fails after it has made progress.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -83,7 +85,16 @@ impl<R: Fn(ListQuery) -> F, F: Future<Output = Result<ListResult, FailedOperatio
         }
 
         self.keys_since_pause += query.limit + PAGE_OVERHEAD_KEYS;
-        match (self.read)(query).await {
+        let mut reading = pin!((self.read)(query));
+        let page = poll_fn(|context| {
+            let polled = reading.as_mut().poll(context);
+            if polled.is_pending() {
+                // Other requests have had their turn.
+                self.keys_since_pause = 0;
+            }
+            polled
+        });
+        match page.await {
             Err(_) if may_stop_early => Ok(None),
             page => page.map(Some),
         }
