@@ -14,6 +14,7 @@ import re
 import shutil
 import signal
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
@@ -24,11 +25,15 @@ from pathlib import Path
 
 import report
 from loads import ROUNDS, fill, measure
-from stores import ROOT, WORK, Kvstore, build, output
+from stores import ROOT, WORK, Kvstore, build
 
 GROWTH = 10
 MAX_REQUEST_RATIO = 2
 MAX_TASK_RATIO = 15
+# The tasks that kvctl carries out have a stricter limit, in clusters whose data fits the cache.
+BULK_TASKS = ("import", "backup", "prefix delete", "restore")
+MAX_BULK_TASK_RATIO = 11
+MAX_KVCTL_MEMORY_RATIO = 1.5
 VALUE_BYTES = 200
 HOT_KEYS = 10_000
 # After this many gets per hot key, each replica has read about 96 % of them.
@@ -73,6 +78,11 @@ def process_seconds(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
+def peak_memory_mib(pid: int) -> int:
+    """Returns 0 for a process that has exited."""
+    return sum(int(kib) >> 10 for kib in re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text()))
+
+
 class Cluster:
     """Three nodes, and what was measured on them."""
 
@@ -82,6 +92,8 @@ class Cluster:
         self.keys = keys
         self.cache_mib = 0
         self.peak_mib = 0
+        self.kvctl_peak_mib = 0
+        self.backup_file = self.store.folder / "backup.jsonl"
         self.samples: dict[str, list[float]] = defaultdict(list)
 
     def start(self, cache_mib: int | None) -> None:
@@ -94,7 +106,15 @@ class Cluster:
             self.store.start()
 
     def kvctl(self, *words: str | Path) -> str:
-        return str(output(*self.store.command("--context", "local", *words)))
+        command = self.store.command("--context", "local", *words)
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+            while process.returncode is None:
+                self.kvctl_peak_mib = max(self.kvctl_peak_mib, peak_memory_mib(process.pid))
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    printed, _ = process.communicate(timeout=0.2)
+        if process.returncode:
+            raise subprocess.CalledProcessError(process.returncode, command)
+        return printed
 
     def node_flag(self, name: str) -> str:
         """Returns the value of one of the last node's flags."""
@@ -114,9 +134,7 @@ class Cluster:
         print(f"{task} of {self.keys} keys:", {unit: round(cost, 2) for unit, cost in costs.items()}, flush=True)
         for unit, cost in costs.items():
             self.samples[f"{task}, {unit}"].append(cost)
-        for pid in self.store.pids:
-            (peak_kib,) = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
-            self.peak_mib = max(self.peak_mib, int(peak_kib) >> 10)
+        self.peak_mib = max(self.peak_mib, *map(peak_memory_mib, self.store.pids))
 
     def import_sessions(self) -> None:
         """Imports keys in random order. The hot ones are spread evenly among them, so few share a page of the engine."""
@@ -138,12 +156,21 @@ class Cluster:
             gets += measure(self.store, connections=16, warmup=0, seconds=1, **REQUESTS["get"])["rate"]
 
     def backup(self) -> None:
-        file = self.store.folder / "backup.jsonl"
         with self.timing("backup"):
-            saved = json.loads(self.kvctl("backup", file))["keys"]
-        file.unlink()
+            saved = json.loads(self.kvctl("backup", self.backup_file))["keys"]
         if saved < self.keys:
             raise RuntimeError(f"the backup has {saved} of {self.keys} keys")
+
+    def delete_sessions(self) -> None:
+        with self.timing("prefix delete"):
+            self.kvctl("kv", "delete", "--prefix", f"{VALUE_BYTES}/")
+
+    def restore(self) -> None:
+        """Brings back the deleted keys, which also shows that all of them were deleted."""
+        with self.timing("restore"):
+            stored = json.loads(self.kvctl("restore", self.backup_file))["stored"]
+        if stored < self.keys:
+            raise RuntimeError(f"the restore has stored {stored} of {self.keys} keys")
 
     def repair(self) -> None:
         with self.timing("repair"):
@@ -174,12 +201,18 @@ def measure_clusters(clusters: list[Cluster]) -> None:
         for cluster in clusters * ROUNDS:
             found = measure(cluster.store, connections=16, warmup=1, **load)
             cluster.samples[f"{name}, CPU µs"].append(found["cpu"])
-    for task in (Cluster.backup, Cluster.repair, Cluster.rebuild):
+    for task in (Cluster.backup, Cluster.repair, Cluster.rebuild, Cluster.delete_sessions, Cluster.restore):
         for cluster in clusters:
             task(cluster)
 
 
-def compare(small: Cluster, large: Cluster, is_busy: bool, missed: list[str]) -> str:
+def ratio_limit(label: str, part: Part) -> int:
+    if label.endswith("µs"):
+        return MAX_REQUEST_RATIO
+    return MAX_BULK_TASK_RATIO if label.startswith(BULK_TASKS) and part.cache_mib is None else MAX_TASK_RATIO
+
+
+def compare(part: Part, small: Cluster, large: Cluster, is_busy: bool, missed: list[str]) -> str:
     """Returns the table, and adds the limits that were exceeded to `missed`."""
     rows = []
     for label in sorted(small.samples, key=lambda label: not label.endswith("µs")):
@@ -187,11 +220,14 @@ def compare(small: Cluster, large: Cluster, is_busy: bool, missed: list[str]) ->
             continue
         costs = [statistics.median(cluster.samples[label]) for cluster in (small, large)]
         ratio = costs[1] / costs[0]
-        limit = MAX_REQUEST_RATIO if label.endswith("µs") else MAX_TASK_RATIO
+        limit = ratio_limit(label, part)
         rows.append([label, *map(report.number, costs), f"{ratio:.1f}"])
         if ratio > limit:
             missed.append(f"{large.keys} keys: {label} grew {ratio:.1f} times; the limit is {limit}")
     rows.append(["peak memory of a node, MiB", report.number(small.peak_mib), report.number(large.peak_mib), ""])
+    rows.append(["peak memory of kvctl, MiB", *(report.number(it.kvctl_peak_mib) for it in (small, large)), ""])
+    if large.kvctl_peak_mib > MAX_KVCTL_MEMORY_RATIO * small.kvctl_peak_mib:
+        missed.append(f"{large.keys} keys: kvctl took {large.kvctl_peak_mib} MiB instead of {small.kvctl_peak_mib}")
     allowed_mib = 3 * large.cache_mib + large.cache_mib // 8 + OTHER_MEMORY_MIB
     if large.peak_mib > allowed_mib:
         missed.append(f"{large.keys} keys: a node took {large.peak_mib} MiB; the limit is {allowed_mib}")
@@ -224,7 +260,7 @@ def main() -> None:
     missed: list[str] = []
     for name in options.parts:
         small, large = run_part(PARTS[name], options.engine)
-        table = compare(small, large, options.busy, missed)
+        table = compare(PARTS[name], small, large, options.busy, missed)
         print(table, flush=True)
         if options.engine == "sled":
             report.replace(ROOT / "docs", [f"<!-- `make bench-scale` writes {name} from here -->", table])

@@ -1,4 +1,4 @@
-"""The part `tasks`: whole tasks through kvctl, the Python client and the Consul proxy, beside the peer's own tools.
+"""The part `tasks`: whole tasks through kvctl, both clients and the Consul proxy, beside the peer's own tools.
 
 Each task is a pair of functions that do the same work on kvstore and on its peer. Each returns a check of its result,
 which runs after the clock has stopped. Every round has new clusters, because etcd's snapshot includes its history.
@@ -24,7 +24,7 @@ from typing import Any
 import kvstore
 from consul import Consul, proxy_of
 from loads import ROUNDS, running, start
-from stores import PACKAGES, ROOT, Etcd, Kvstore, output
+from stores import PACKAGES, PROGRAMS, ROOT, Etcd, Kvstore, output
 
 SEED = int(os.environ.get("KVSTORE_SEED", "0"))
 PREFIX = "task/"
@@ -102,6 +102,14 @@ class KvstoreTools:
         with kvstore.Client(**where) as client:
             found = {entry.key: entry.text for entry in client.items(PREFIX)}
         return lambda: found == self.data
+
+    def scan(self, check: Callable[[str], bool]) -> Check:
+        env = {
+            "KVCTL_ENDPOINT": ",".join(self.store.endpoints),
+            "KVCTL_CA_FILE": self.store.ca_file,
+            "KVCTL_TOKEN_FILE": str(self.store.token_file),
+        }
+        return run([PROGRAMS / "drive", "scan", PREFIX], check, env)
 
     def first_snapshot(self) -> Check:
         command = self.kvctl("kv", "watch", "--prefix", PREFIX)
@@ -183,16 +191,16 @@ def reading_tasks(ours: KvstoreTools, etcd: EtcdTools, data: Data) -> Iterator[T
     def get_all(*format: str) -> list[str | Path]:
         return etcd.etcdctl("get", "--prefix", PREFIX, *format)
 
+    def has_entries(text: str) -> bool:
+        return text.split() == [word for entry in data.items() for word in entry]
+
     yield (
         "`kv export`",
         lambda: run(ours.kvctl("kv", "export", PREFIX), lambda text: ours.parse_export(text) == data),
         lambda: run(get_all("-w", "json"), lambda text: etcd.parse_range(json.loads(text)) == data),
     )
-    yield (
-        "`kv watch` until it has all values, beside `get`",
-        ours.first_snapshot,
-        lambda: run(get_all(), lambda text: text.split()[::2] == list(data)),
-    )
+    yield "`kv watch` until it has all values, beside `get`", ours.first_snapshot, lambda: run(get_all(), has_entries)
+    yield "Rust's `scan`, beside `get`", lambda: ours.scan(has_entries), lambda: run(get_all(), has_entries)
     yield "Python's `items`, beside etcd's JSON gateway", ours.items, etcd.items
 
 
@@ -216,6 +224,13 @@ def etcd_tasks(cluster: Kvstore, peer: Etcd, data: Data) -> Iterator[Task]:
         lambda: run(etcd.etcdctl("del", "--prefix", PREFIX), lambda _: etcd.has({})),
     )
     yield "`restore`, beside `snapshot restore`", lambda: ours.change(data, "restore", ours.backup_file), etcd.restore
+
+
+def overwriting_task(cluster: Kvstore, peer: Etcd, data: Data) -> Task:
+    """Unlike a plain import, this one has no condition, and so does the same work as etcd's puts."""
+    ours, etcd = KvstoreTools(cluster, data), EtcdTools(peer, data)
+    words: list[str | Path] = ["kv", "import", "--overwrite", ours.input_file]
+    return "`kv import --overwrite`, beside batches from Python", lambda: ours.change(data, *words), etcd.load
 
 
 def consul_tasks(cluster: Kvstore, data: Data) -> Iterator[Task]:
@@ -257,6 +272,8 @@ def time_task(name: str, work: Callable[[], Check]) -> float:
 
 
 def all_tasks(data: Data) -> Iterator[Task]:
+    with running("sled", "etcd") as (cluster, peer):
+        yield overwriting_task(cluster, peer, data)
     with running("sled", "etcd") as (cluster, peer):
         yield from etcd_tasks(cluster, peer, data)
     if sum(map(len, data.values())) <= MAX_CONSUL_BYTES:
