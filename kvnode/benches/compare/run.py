@@ -161,7 +161,7 @@ def disturbed(store):
         alone.append(p99())
         found[name] = beside(work, p99)
     os.kill(store.pids[2], signal.SIGKILL)
-    fill(store, keys=50_000, endpoints=store.endpoints[:2])
+    fill(store, keys=200_000, endpoints=store.endpoints[:2])
     store.start()
     owed = [line for line in store.get(0, "/metrics").splitlines() if line.startswith("kvnode_hints_pending")]
     if sum(float(line.split()[-1]) for line in owed) < 10_000:

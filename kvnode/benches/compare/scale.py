@@ -86,17 +86,19 @@ def peak_memory_mib(pid: int) -> int:
 class Cluster:
     """Three nodes, and what was measured on them."""
 
-    def __init__(self, directory: Path, engine: str, keys: int) -> None:
+    def __init__(self, directory: Path, engine: str, keys: int, part: Part) -> None:
         directory.mkdir()
         self.store = Kvstore(directory, engine)
         self.keys = keys
+        self.part = part
         self.cache_mib = 0
         self.peak_mib = 0
         self.kvctl_peak_mib = 0
         self.backup_file = self.store.folder / "backup.jsonl"
         self.samples: dict[str, list[float]] = defaultdict(list)
 
-    def start(self, cache_mib: int | None) -> None:
+    def start(self) -> None:
+        cache_mib = self.part.cache_mib
         self.store.start()
         self.cache_mib = cache_mib or int(self.node_flag("--cache-size").removesuffix("MiB"))
         if cache_mib:
@@ -164,9 +166,13 @@ class Cluster:
     def delete_sessions(self) -> None:
         with self.timing("prefix delete"):
             self.kvctl("kv", "delete", "--prefix", f"{VALUE_BYTES}/")
+        if json.loads(self.store.get(0, f"/v1/kv?prefix={VALUE_BYTES}/&count&timeout=30s"))["count"]:
+            raise RuntimeError("the prefix delete has left keys")
 
     def restore(self) -> None:
-        """Brings back the deleted keys, which also shows that all of them were deleted."""
+        """Uses a new cluster. In the old one, only the longer restore would overlap the GC of the deleted keys."""
+        self.store.stop()
+        self.start()
         with self.timing("restore"):
             stored = json.loads(self.kvctl("restore", self.backup_file))["stored"]
         if stored < self.keys:
@@ -196,12 +202,14 @@ class Cluster:
 def measure_clusters(clusters: list[Cluster]) -> None:
     for cluster in clusters:
         cluster.import_sessions()
+        # The listings below could have only the small cluster index all its keys, which would speed up its backup.
+        cluster.backup()
         cluster.warm_up()
     for name, load in REQUESTS.items():
         for cluster in clusters * ROUNDS:
             found = measure(cluster.store, connections=16, warmup=1, **load)
             cluster.samples[f"{name}, CPU µs"].append(found["cpu"])
-    for task in (Cluster.backup, Cluster.repair, Cluster.rebuild, Cluster.delete_sessions, Cluster.restore):
+    for task in (Cluster.repair, Cluster.rebuild, Cluster.delete_sessions, Cluster.restore):
         for cluster in clusters:
             task(cluster)
 
@@ -212,7 +220,7 @@ def ratio_limit(label: str, part: Part) -> int:
     return MAX_BULK_TASK_RATIO if label.startswith(BULK_TASKS) and part.cache_mib is None else MAX_TASK_RATIO
 
 
-def compare(part: Part, small: Cluster, large: Cluster, is_busy: bool, missed: list[str]) -> str:
+def compare(small: Cluster, large: Cluster, is_busy: bool, missed: list[str]) -> str:
     """Returns the table, and adds the limits that were exceeded to `missed`."""
     rows = []
     for label in sorted(small.samples, key=lambda label: not label.endswith("µs")):
@@ -220,7 +228,7 @@ def compare(part: Part, small: Cluster, large: Cluster, is_busy: bool, missed: l
             continue
         costs = [statistics.median(cluster.samples[label]) for cluster in (small, large)]
         ratio = costs[1] / costs[0]
-        limit = ratio_limit(label, part)
+        limit = ratio_limit(label, large.part)
         rows.append([label, *map(report.number, costs), f"{ratio:.1f}"])
         if ratio > limit:
             missed.append(f"{large.keys} keys: {label} grew {ratio:.1f} times; the limit is {limit}")
@@ -237,10 +245,10 @@ def compare(part: Part, small: Cluster, large: Cluster, is_busy: bool, missed: l
 
 def run_part(part: Part, engine: str) -> list[Cluster]:
     with tempfile.TemporaryDirectory(dir=WORK) as directory, contextlib.ExitStack() as stack:
-        clusters = [Cluster(Path(directory, str(keys)), engine, keys) for keys in (part.keys, part.keys * GROWTH)]
+        clusters = [Cluster(Path(directory, str(keys)), engine, keys, part) for keys in (part.keys, part.keys * GROWTH)]
         for cluster in clusters:
             stack.callback(cluster.store.stop)
-            cluster.start(part.cache_mib)
+            cluster.start()
         measure_clusters(clusters)
     return clusters
 
@@ -260,7 +268,7 @@ def main() -> None:
     missed: list[str] = []
     for name in options.parts:
         small, large = run_part(PARTS[name], options.engine)
-        table = compare(PARTS[name], small, large, options.busy, missed)
+        table = compare(small, large, options.busy, missed)
         print(table, flush=True)
         if options.engine == "sled":
             report.replace(ROOT / "docs", [f"<!-- `make bench-scale` writes {name} from here -->", table])

@@ -210,7 +210,7 @@ class Exchange:
             if not data and not self.status:
                 raise OSError("the connection was closed without a response")
             self._parser.receive_data(data)
-            # Only the parser can tell whether a response has begun, and more rarely follows a short record.
+            # The parser must see the head first. A short record is usually the last one.
             if not self.status or len(data) < TLS_RECORD_BYTES:
                 return
 
