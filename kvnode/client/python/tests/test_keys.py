@@ -53,7 +53,7 @@ def test_any_bytes_are_a_key(kv: kvstore.Client, key: str) -> None:
 
 def test_iteration_follows_pages(connect: Connect, proxy: Proxy, key: str) -> None:
     def two_per_page(exchange: Exchange) -> None:
-        exchange.target += "&limit=2"
+        exchange.target = exchange.target.replace("limit=1000", "limit=2")
 
     for number in range(5):
         connect().put(f"{key}/{number}", str(number))
