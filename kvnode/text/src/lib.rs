@@ -4,7 +4,7 @@
 //! and [`read_bytes`] load a small file whole; [`Decoder`] converts a stream of any length.
 //!
 //! Nothing else is guessed or repaired, because a wrong guess would change data silently. Errors do not name the file:
-//! the caller knows its path and its purpose. [`terminal`] tells which text is safe to show.
+//! the caller knows its path and its purpose. [`terminal`] finds the characters that are unsafe to print.
 
 mod decoder;
 pub mod terminal;
