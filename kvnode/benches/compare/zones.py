@@ -22,6 +22,8 @@ LOAD_SECONDS = 1.0
 
 def measure_loads(store: Store, crossed: Callable[[], int]) -> dict[str, tuple[float, float]]:
     """Returns the bytes and the seconds per operation. With one client, operations share no packets."""
+    # The first puts on a large cluster cause traffic that later ones do not.
+    measure(store, mix="put", keys=KEYS, connections=16, seconds=3)
     found = {}
     for label, size in VALUE_SIZES.items():
         fill(store, size=size, keys=KEYS)
