@@ -159,11 +159,14 @@ impl Client {
     /// Lists one page of keys. Pass its `next` as the `cursor` of the following query.
     pub fn list<'a>(&'a self, query: &'a ListQuery) -> BoxFuture<'a, Result<Page, Error>> {
         // Boxed, so that the parsing of large responses is compiled in this crate, which is optimised.
-        Box::pin(async move { self.send(&self.page_call(query)).await?.json() })
+        Box::pin(async move { self.send(&self.list_call(query, None)).await?.json() })
     }
 
-    pub(super) fn page_call(&self, query: &ListQuery) -> ApiCall {
-        let mut call = ApiCall::read(with_query("/v1/kv".to_owned(), &list_parameters(query)));
+    /// `shape` is the parameter that makes the listing a count, or gives it a delimiter.
+    pub(super) fn list_call(&self, query: &ListQuery, shape: Option<(&'static str, String)>) -> ApiCall {
+        let mut parameters = list_parameters(query);
+        parameters.extend(shape);
+        let mut call = ApiCall::read(with_query("/v1/kv".to_owned(), &parameters));
 
         // The header says whether to list the saved versions of Terraform states. Unless the caller has chosen, an
         // ordinary listing excludes them, while a listing of records, as for a backup, leaves the choice to the node.
@@ -395,7 +398,7 @@ fn batch_failure(operations: &[BatchOperation], results: &[BatchResult]) -> Opti
     Some(Problem { outcome, detail: format!("the operation on {}: {}", failed.key, problem.detail), ..problem })
 }
 
-pub(super) fn list_parameters(query: &ListQuery) -> Vec<(&'static str, String)> {
+fn list_parameters(query: &ListQuery) -> Vec<(&'static str, String)> {
     let mut pairs = Vec::new();
     if !query.prefix.is_empty() {
         pairs.push(("prefix", key_text::encode(&query.prefix)));

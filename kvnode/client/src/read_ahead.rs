@@ -33,7 +33,7 @@ impl Client {
     ) -> BoxFuture<'a, Result<Page, Error>> {
         // Boxed, so that the parsing of large responses is compiled in this crate, which is optimised.
         Box::pin(async move {
-            let call = self.page_call(query);
+            let call = self.list_call(query, None);
             let early = match ahead.take() {
                 Some(mut page) if page.target == call.path_and_query => (&mut page.task).await.ok(),
                 _ => None,
@@ -53,7 +53,7 @@ impl Client {
     }
 
     fn start_page(&self, query: &ListQuery) -> PageAhead {
-        let (client, call) = (self.clone(), self.page_call(query));
+        let (client, call) = (self.clone(), self.list_call(query, None));
         let target = call.path_and_query.clone();
         PageAhead { target, task: tokio::runtime::Handle::current().spawn(async move { client.send(&call).await }) }
     }

@@ -6,9 +6,8 @@ use bytes::Bytes;
 use kvnode_api::value_text;
 
 use super::call::ApiCall;
-use super::operations::{list_parameters, with_query};
 use super::{Client, Error, Form, ListQuery, PageAhead};
-use kvnode_api::headers::{KV_CLUSTER, KV_HISTORY};
+use kvnode_api::headers::KV_CLUSTER;
 use kvnode_api::key_text;
 use kvnode_api::limits::MAX_LIST_KEYS;
 use kvnode_api::types::{CountDocument, DelimitedListDocument, ListItem, Outcome};
@@ -35,7 +34,7 @@ impl Client {
 
     /// Lists one page, in which keys with the delimiter after the prefix are grouped into common prefixes.
     pub async fn list_delimited(&self, query: &ListQuery, delimiter: &[u8]) -> Result<DelimitedListDocument, Error> {
-        self.send(&list_call(query, ("delimiter", key_text::encode(delimiter)))).await?.json()
+        self.send(&self.list_call(query, Some(("delimiter", key_text::encode(delimiter))))).await?.json()
     }
 
     /// Returns the cluster id, even without a quorum or through a load balancer that forwards only key requests.
@@ -54,8 +53,7 @@ impl Client {
         let mut query = ListQuery { limit: None, values: false, form: None, ..query.clone() };
         let mut total = 0;
         loop {
-            let mut call = list_call(&query, ("count", "true".to_owned()));
-            call.headers.extend(self.lists_history.map(|includes_history| (KV_HISTORY, includes_history.to_string())));
+            let call = self.list_call(&query, Some(("count", "true".to_owned())));
             let part: CountDocument = self.send(&call).await?.json()?;
             total += part.count;
             query.cursor = part.next;
@@ -79,10 +77,6 @@ impl Scan {
             self.page = page.items.into_iter();
         }
     }
-}
-
-fn list_call(query: &ListQuery, more: (&'static str, String)) -> ApiCall {
-    ApiCall::read(with_query("/v1/kv".to_owned(), &[list_parameters(query), vec![more]].concat()))
 }
 
 /// Decodes the key and value of an item. The value is empty if the item has none.

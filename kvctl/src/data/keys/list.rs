@@ -23,13 +23,8 @@ pub(crate) async fn run(
     let mut ahead = None;
     while remaining > 0 {
         query.limit = Some(remaining.min(page_size));
-        let needs_another_full_page = remaining >= 2 * page_size;
-        let page = if needs_another_full_page || ahead.is_some() {
-            client.list_ahead(&query, &mut ahead)
-        } else {
-            client.list(&query)
-        }
-        .await?;
+        let listing = if remaining > page_size { client.list_ahead(&query, &mut ahead) } else { client.list(&query) };
+        let page = listing.await?;
         remaining = remaining.saturating_sub(page.items.len());
         on_page(page.items.into_iter().map(DelimitedEntry::Key).collect())?;
         match page.next {
