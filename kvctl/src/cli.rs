@@ -3,9 +3,11 @@
 //! Options that every command takes are global, and have their own heading in the help. `help` groups the
 //! commands by task, and `guesses` answers a command that does not exist. `data_commands` is a shortcut for scripts.
 
+pub mod commands;
 mod data_commands;
 mod guesses;
 mod help;
+pub(crate) mod invocation;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -13,7 +15,7 @@ use std::path::PathBuf;
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
-use crate::commands::{
+use crate::cli::commands::{
     aws, bench, certs, cluster, compact, compare, completions, consul_proxy, context, dashboard, doctor, drill,
     explain, helm_hook, inventory, kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform,
     tfstate, token, verify,

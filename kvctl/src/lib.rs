@@ -8,30 +8,35 @@
 #![cfg_attr(not(feature = "aws"), expect(dead_code, reason = "the build with AWS finds what nothing uses"))]
 
 pub mod advice;
+#[cfg_attr(not(feature = "aws"), path = "aws/without_sdk.rs")]
+mod aws;
 pub mod bench;
 pub mod cli;
 mod cluster;
-pub mod commands;
 pub mod context;
 mod data;
 mod drill;
 mod error;
 mod exit_code;
+mod hosts;
 mod interruption;
-mod invocation;
+mod kubernetes;
+mod lifecycle;
+mod local;
+pub mod nodes;
 mod platform;
 mod proc_files;
-pub mod provider;
-mod rolling;
+mod roll;
 mod routes;
-mod runner;
 pub mod session;
 mod settings;
 mod shell;
 pub mod state;
+pub mod tools;
 mod ui;
 mod units;
 mod user_file;
+mod verify;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -45,7 +50,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     // `__guard` and `__sweep` are helper processes of a `kvctl lock` job. They bypass the parser, because building it
     // would be most of their start-up time.
     match arguments.as_slice() {
-        [_, command] if command == "__guard" => return invocation::run_guard(),
+        [_, command] if command == "__guard" => return cli::invocation::run_guard(),
         [_, command, job] if command == "__sweep" => {
             data::job::watchdog::sweep(job);
             return Exit::Ok.into();
@@ -60,7 +65,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             return if error.use_stderr() { Exit::Usage.into() } else { Exit::Ok.into() };
         }
     };
-    let code = invocation::run(cli);
+    let code = cli::invocation::run(cli);
     // If SIGTERM or SIGHUP stopped the command, the process dies of it here, after all cleanup.
     data::job::signals::raise_deferred();
     code

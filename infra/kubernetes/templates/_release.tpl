@@ -101,7 +101,7 @@ labels:
 {{- toJson $tokens }}
 {{- end }}
 
-{{/* The input of the Jobs; see kvctl/src/cluster/kubernetes/release.rs. */}}
+{{/* The input of the Jobs; see kvctl/src/kubernetes/release.rs. */}}
 {{- define "kvstore.release" -}}
 {{- $name := include "kvstore.name" . -}}
 namespace: {{ .Release.Namespace | quote }}

@@ -5,10 +5,11 @@
 //! Tene, "How NOT to Measure Latency", 2015). Gaps between successes are also measured, because percentiles hide them.
 //! The loops are in the crate `load`. `failover` is a single client that fails over to another node.
 //!
-//! `usage` measures the nodes' processes, and `report` presents the results. `runner::bench` executes a benchmark.
+//! `usage` measures the nodes' processes, and `report` presents the results. `bench::runner` executes a benchmark.
 
 pub mod failover;
 pub(crate) mod report;
+pub(crate) mod runner;
 pub(crate) mod usage;
 
 pub use load::connection;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use procfs_core::process::Stat;
 
+use crate::nodes::process::{ProcessRecord, ProcessStatus};
 use crate::proc_files;
-use crate::provider::local::process::{ProcessRecord, ProcessStatus};
 
 /// The resource usage of the node processes at one moment.
 #[derive(Debug, Clone)]

@@ -6,8 +6,8 @@ use std::ffi::OsString;
 
 use clap::{Parser, Subcommand};
 
+use super::commands::{kv, lock};
 use super::{Cli, Command, GlobalArgs};
-use crate::commands::{kv, lock};
 
 #[derive(Parser)]
 struct DataCli {

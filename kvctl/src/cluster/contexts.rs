@@ -11,11 +11,11 @@ use infra::topology::ClusterName;
 use kvclient::{Error, Options};
 
 use crate::cluster::dispatch;
-use crate::cluster::lifecycle::save_context;
 use crate::context::selection::TargetSource;
 use crate::context::{ClusterContext, Contexts, REMOTE};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::save_context;
 use crate::session::Session;
 
 /// Timeout of the trial read when a context is added.

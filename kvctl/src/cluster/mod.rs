@@ -8,25 +8,8 @@
 //!
 //! Progress, prompts and provider-specific reports are written through the session.
 
-#[cfg_attr(not(feature = "aws"), path = "without_aws.rs")]
-mod aws;
-pub(crate) mod aws_target;
-pub(crate) mod compare;
 pub(crate) mod contexts;
 pub(crate) mod credentials;
-pub(crate) mod declared_tokens;
 pub(crate) mod dispatch;
-pub(crate) mod health;
-mod hosts;
-pub(crate) mod kubernetes;
-pub(crate) mod layout;
-pub(crate) mod lifecycle;
-mod local;
-pub(crate) mod logs;
+mod machine_checks;
 pub(crate) mod monitoring;
-pub(crate) mod options;
-pub(crate) mod request;
-pub(crate) mod ring;
-pub(crate) mod spec_file;
-mod unfinished;
-pub(crate) mod verify;

@@ -16,8 +16,8 @@ use kvnode_api::{key_text, times};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
-use crate::cluster::health::check::{CheckGrade, DoctorCheck};
 use crate::error::CommandError;
+use crate::lifecycle::health::check::{CheckGrade, DoctorCheck};
 use crate::ui::pluralize;
 
 /// States that are read at once. Each has at most 1 MiB.

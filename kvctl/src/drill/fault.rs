@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use infra::topology::NodeName;
 
-use crate::rolling::driver::{ActionError, RollDriver};
+use crate::roll::driver::{ActionError, RollDriver};
 
 /// A fault to inject into a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Finds the directories of the clusters on hosts.
 //!
-//! Their contents belong to `provider::hosts::cluster_state`.
+//! Their contents belong to `hosts::control::cluster_state`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

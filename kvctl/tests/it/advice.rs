@@ -7,8 +7,8 @@ use std::fs;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 use kvctl::advice::{HintCompleter, HintEnvironment};
+use kvctl::cli::commands::is_read_only_command;
 use kvctl::cli::{Cli, Command};
-use kvctl::commands::is_read_only_command;
 
 use crate::cluster::LocalTestCluster;
 use crate::documents::{find_files, repository_root};

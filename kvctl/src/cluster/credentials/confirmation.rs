@@ -9,7 +9,7 @@ use kvnode_api::credentials::{CA, CERTIFICATE, KEYRING};
 use crate::cluster::dispatch::{ClusterHandle, CredentialChange};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::nodes::credentials::{ExpectedCredentials, Unconfirmed};
+use crate::nodes::credentials::{ExpectedCredentials, Unconfirmed};
 use crate::session::Session;
 
 /// Delivers a single change of `files`, and returns the running nodes.

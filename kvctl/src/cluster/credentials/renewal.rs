@@ -6,8 +6,8 @@ use kvnode_api::credentials::{CA, CERTIFICATE, KEYRING, TOKENS};
 
 use super::confirmation;
 use crate::cluster::dispatch::{ClusterHandle, SyncedCluster, Target};
-use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
+use crate::lifecycle::options::AffectedCredentials;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::secrets;

@@ -15,10 +15,10 @@ use super::token_file::deliver_revocation;
 use super::token_store::refusal_error;
 use super::tokens::describe_reload;
 use crate::cluster::dispatch::{ClusterHandle, CredentialChange, SyncedCluster, Target};
-use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::observe::{self, NodeClients};
+use crate::lifecycle::options::AffectedCredentials;
+use crate::local::control::observe::{self, NodeClients};
 use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
 

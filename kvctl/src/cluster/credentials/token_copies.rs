@@ -12,7 +12,7 @@ use super::{rotation, token_file};
 use crate::cluster::dispatch::{ClusterArguments, ClusterHandle, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::runner::releases;
+use crate::roll::releases;
 use crate::session::Session;
 
 const NO_TUNNEL: &str = "this step opens no tunnel to the nodes";

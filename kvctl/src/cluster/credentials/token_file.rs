@@ -11,11 +11,11 @@ use kvnode_api::tokens::{
 
 use super::confirmation;
 use crate::cluster::dispatch::{ClusterHandle, CredentialChange};
-use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::nodes::metrics;
-use crate::runner::releases;
+use crate::lifecycle::options::AffectedCredentials;
+use crate::nodes::metrics;
+use crate::roll::releases;
 use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
 

@@ -15,9 +15,9 @@ use kvnode_runtime::clock;
 
 use super::token_file;
 use crate::cluster::dispatch::{self, ClusterHandle, Target};
-use crate::cluster::options::ApiAccess;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::options::ApiAccess;
 use crate::session::Session;
 use crate::state::secrets;
 

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::confirmation;
 use crate::cluster::dispatch::{ClusterHandle, CredentialChange, SyncedCluster, Target};
-use crate::cluster::options::AffectedCredentials;
 use crate::error::CommandError;
+use crate::lifecycle::options::AffectedCredentials;
 use crate::session::Session;
 use crate::state::rotation::{self, CaPhase};
 use crate::state::{renewal, secrets};

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use infra::verify::check::Topic;
 
-use crate::cluster::layout::{LayoutOptions, Provider};
-use crate::cluster::verify::Input;
 use crate::context::selection::ProviderScope;
+use crate::lifecycle::layout::{LayoutOptions, Provider};
+use crate::verify::Input;
 
 /// The arguments that select a cluster. By default there are none, and the context decides.
 #[derive(Default)]

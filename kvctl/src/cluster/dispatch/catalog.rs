@@ -7,21 +7,21 @@ use std::collections::BTreeMap;
 use infra::topology::Topology;
 use kvnode_runtime::memory;
 
-use crate::cluster::health::check::{CheckGrade, DataCheck, DoctorCheck};
-use crate::cluster::health::machine_checks::{self, MachineUse};
-use crate::cluster::health::{remote, token_expiry};
-use crate::cluster::layout::Provider;
-use crate::cluster::lifecycle::listing::ListedCluster;
-use crate::cluster::lifecycle::save_context;
-use crate::cluster::request::ClusterRequest;
-use crate::cluster::unfinished::Unfinished;
-use crate::cluster::{aws, hosts, local};
+use crate::cluster::machine_checks::{self, MachineUse};
 use crate::context::{ClusterContext, Contexts, REMOTE};
 use crate::error::CommandError;
-use crate::provider::hosts::cluster_state;
-use crate::provider::node_settings;
+use crate::hosts::control::cluster_state;
+use crate::lifecycle::health::check::{CheckGrade, DataCheck, DoctorCheck};
+use crate::lifecycle::health::{remote, token_expiry};
+use crate::lifecycle::layout::Provider;
+use crate::lifecycle::listing::ListedCluster;
+use crate::lifecycle::request::ClusterRequest;
+use crate::lifecycle::save_context;
+use crate::lifecycle::unfinished::Unfinished;
+use crate::nodes::node_settings;
 use crate::session::Session;
 use crate::state::ClusterDir;
+use crate::{aws, hosts, local};
 
 /// The rows of `cluster list`.
 pub(crate) fn list(session: &Session) -> Result<Vec<ListedCluster>, CommandError> {

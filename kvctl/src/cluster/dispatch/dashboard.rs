@@ -6,11 +6,11 @@ use futures_util::future::LocalBoxFuture;
 
 use super::inspect::{inspect, unfinished_in};
 use super::target::Target;
-use crate::cluster::health::dashboard::{ClusterManager, ManagedState};
-use crate::cluster::health::status::ClusterAssessment;
-use crate::cluster::layout::Provider;
-use crate::cluster::{aws, hosts, local};
+use crate::lifecycle::health::dashboard::{ClusterManager, ManagedState};
+use crate::lifecycle::health::status::ClusterAssessment;
+use crate::lifecycle::layout::Provider;
 use crate::session::Session;
+use crate::{aws, hosts, local};
 
 pub(crate) struct DashboardManager<'a> {
     session: &'a Session,

@@ -11,24 +11,25 @@ use kvnode_runtime::clock;
 
 use super::arguments::ClusterArguments;
 use super::target::Target;
-use crate::cluster::aws::{self, AwsCommand, CredentialDelivery, SecretUse};
-use crate::cluster::health::certificates;
-use crate::cluster::layout::Provider;
-use crate::cluster::options::AffectedCredentials;
-use crate::cluster::request::ClusterRequest;
-use crate::cluster::{aws_target, hosts, local};
+use crate::aws::target as aws_target;
+use crate::aws::{self, AwsCommand, CredentialDelivery, SecretUse};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::hosts::inventory::{self, AnsibleInventory};
-use crate::provider::local::launch;
-use crate::provider::local::observe::NodeClients;
-use crate::provider::nodes::credentials::{NodeMetrics, fetch_metrics};
-use crate::provider::nodes::metrics;
-use crate::runner::releases;
+use crate::hosts::control::inventory::{self, AnsibleInventory};
+use crate::lifecycle::health::certificates;
+use crate::lifecycle::layout::Provider;
+use crate::lifecycle::options::AffectedCredentials;
+use crate::lifecycle::request::ClusterRequest;
+use crate::local::control::launch;
+use crate::local::control::observe::NodeClients;
+use crate::nodes::credentials::{NodeMetrics, fetch_metrics};
+use crate::nodes::metrics;
+use crate::roll::releases;
 use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::state::backup_note::BackupNote;
 use crate::state::certificate_plan::CertificatePlan;
+use crate::{hosts, local};
 
 /// The longest that a silent node or agent may delay a change, which may be the revocation of a leaked token.
 const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -10,14 +10,15 @@ use infra::spec::Specification;
 use infra::topology::Topology;
 
 use super::target::Target;
-use crate::cluster::layout::Provider;
-use crate::cluster::unfinished::Unfinished;
-use crate::cluster::{aws, aws_target, hosts, local};
+use crate::aws::{self, target as aws_target};
 use crate::error::CommandError;
-use crate::provider::local::observe::NodeClients;
-use crate::rolling::driver::LeaseRefused;
+use crate::lifecycle::layout::Provider;
+use crate::lifecycle::unfinished::Unfinished;
+use crate::local::control::observe::NodeClients;
+use crate::roll::driver::LeaseRefused;
 use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
+use crate::{hosts, local};
 
 const LEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -7,16 +7,16 @@ use infra::spec::Specification;
 use super::inspect::require_admin_token;
 use super::target::{Location, Target};
 use super::unused_input::{check_given_token, warn_of_unused_settings};
-use crate::cluster::health::remote;
-use crate::cluster::layout::Provider;
-use crate::cluster::options::{
-    AdoptOptions, DownOptions, PlanOptions, ShareOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
-};
-use crate::cluster::{aws, hosts, local};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::health::remote;
+use crate::lifecycle::layout::Provider;
+use crate::lifecycle::options::{
+    AdoptOptions, DownOptions, PlanOptions, ShareOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
+};
 use crate::session::Session;
 use crate::state::ClusterDir;
+use crate::{aws, hosts, local};
 
 const NO_SAVED_PLANS_HINT: &str = "for other clusters, up makes a new plan each time";
 

@@ -37,4 +37,4 @@ pub(crate) use template::{configured_region, initial_specification, required_edi
 pub(crate) use crate::context::selection::Effect;
 
 // Only AWS has these, so there is nothing to choose.
-pub(crate) use super::aws::{BackupBucket, BucketUpload, open_access};
+pub(crate) use crate::aws::{BackupBucket, BucketUpload, open_access};

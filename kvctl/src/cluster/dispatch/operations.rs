@@ -5,22 +5,22 @@
 use super::handle::ClusterHandle;
 use super::inspect::{find_lock_holder, load_unfinished, require_admin_token, warn_of_unfinished};
 use super::target::{Target, TargetSource};
-use crate::cluster::layout::Provider;
-use crate::cluster::lifecycle::node_settings::RecordedSettings;
-use crate::cluster::logs::{LogOptions, LogSink};
-use crate::cluster::options::ApiAccess;
-use crate::cluster::request::ClusterRequest;
-use crate::cluster::unfinished::{Operation, admit};
-use crate::cluster::verify::{self, Input, VerifyOptions};
-use crate::cluster::{aws, hosts, local};
 use crate::context::ClusterContext;
+use crate::drill::runner::{DrillOptions, DrillOutcome};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::provider::local::process::ProcessRecord;
-use crate::provider::node_settings;
-use crate::runner::drill::{DrillOptions, DrillOutcome};
-use crate::runner::rolling::{RollOptions, RollPurpose};
+use crate::lifecycle::layout::Provider;
+use crate::lifecycle::logs::{LogOptions, LogSink};
+use crate::lifecycle::node_settings::RecordedSettings;
+use crate::lifecycle::options::ApiAccess;
+use crate::lifecycle::request::ClusterRequest;
+use crate::lifecycle::unfinished::{Operation, admit};
+use crate::nodes::node_settings;
+use crate::nodes::process::ProcessRecord;
+use crate::roll::runner::{RollOptions, RollPurpose};
 use crate::session::Session;
+use crate::verify::{self, Input, VerifyOptions};
+use crate::{aws, hosts, local};
 
 /// Opens the ssh or SSM tunnels that a command needs. They stay open at least until the result is dropped.
 pub(crate) async fn open_tunnels(

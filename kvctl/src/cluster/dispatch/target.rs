@@ -6,14 +6,14 @@ use infra::network::{Network, NetworkSpec};
 use infra::spec::Specification;
 
 use super::arguments::ClusterArguments;
-use crate::cluster::aws_target::state_dirs::AwsClusterDirs;
-use crate::cluster::layout::Provider;
-use crate::cluster::request::ClusterRequest;
-use crate::cluster::spec_file::{SpecFile, described_cluster};
+use crate::aws::target::state_dirs::AwsClusterDirs;
 pub(super) use crate::context::selection::TargetSource;
 use crate::context::selection::{AwsLabels, DescribedCluster, Effect, Selection, SelectionInput, select};
 use crate::context::{ClusterContext, Contexts};
 use crate::error::CommandError;
+use crate::lifecycle::layout::Provider;
+use crate::lifecycle::request::ClusterRequest;
+use crate::lifecycle::spec_file::{SpecFile, described_cluster};
 use crate::session::{Session, api_only_error};
 
 /// The cluster that a command works on. It stays the same if the file or the current context changes meanwhile.

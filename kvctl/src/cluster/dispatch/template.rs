@@ -7,8 +7,8 @@ use infra::network::{self, Network};
 use infra::spec::Specification;
 use infra::topology::{LocalSpec, Topology};
 
-use crate::cluster::layout::{LayoutOptions, Provider, invalid_spec_error};
 use crate::error::CommandError;
+use crate::lifecycle::layout::{LayoutOptions, Provider, invalid_spec_error};
 use crate::session::Session;
 
 /// Like [`initial_specification`], but in an existing VPC whose subnets are read from AWS.
@@ -25,9 +25,7 @@ pub(crate) async fn specification_in_vpc(
     };
     // `--zones` is either a count or a list of names.
     let zones_are_named = layout.zones.as_ref().is_some_and(|zones| zones.parse::<u8>().is_err());
-    Ok(Specification::Aws(Box::new(
-        crate::cluster::aws::suggest_network(session, &network, vpc, zones_are_named).await?,
-    )))
+    Ok(Specification::Aws(Box::new(crate::aws::suggest_network(session, &network, vpc, zones_are_named).await?)))
 }
 
 /// Returns the region of the user's AWS configuration, for a new specification in AWS.
@@ -48,7 +46,7 @@ pub(crate) async fn configured_region(layout: &LayoutOptions, in_vpc: bool) -> O
     if names_zone_in_default_region {
         return None;
     }
-    crate::cluster::aws::configured_region().await.filter(|region| !region.is_empty())
+    crate::aws::configured_region().await.filter(|region| !region.is_empty())
 }
 
 /// The specification that `cluster init` writes.
@@ -95,7 +93,7 @@ fn initial_hosts_specification(name: Option<&str>, layout: &LayoutOptions) -> Re
     let zones = layout.apply(LocalSpec::default())?.zones;
     let example = hosts::HostsSpec::example(&zones);
     let cluster = name.map(str::to_owned).unwrap_or_else(|| example.cluster.clone());
-    let draft = crate::cluster::hosts::apply_layout(layout, hosts::HostsSpec { cluster, ..example });
+    let draft = crate::hosts::apply_layout(layout, hosts::HostsSpec { cluster, ..example });
     let mut options = hosts::HostsOptions::default();
     options.firewall_scope = Some(hosts::FirewallScope::OwnPorts);
     // The new file leaves the user and the port to the operator's ssh configuration.

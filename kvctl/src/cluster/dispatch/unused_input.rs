@@ -9,11 +9,11 @@ use super::arguments::ClusterArguments;
 use super::inspect::inspect;
 use super::operations::open_tunnels;
 use super::target::{Target, TargetSource};
-use crate::cluster::health::remote;
-use crate::cluster::layout::LayoutOptions;
-use crate::cluster::options::ApiAccess;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::health::remote;
+use crate::lifecycle::layout::LayoutOptions;
+use crate::lifecycle::options::ApiAccess;
 use crate::session::Session;
 
 /// The file that `cluster init` writes.

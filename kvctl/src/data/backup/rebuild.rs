@@ -13,10 +13,10 @@ use super::restore::{self, PreparedBackup, RestoreOptions, RestoreOutcome, Resto
 use crate::advice::quote_path;
 use crate::cluster::credentials::token_copies;
 use crate::cluster::dispatch::{self, Target};
-use crate::cluster::options::{ApiAccess, UpOptions};
 use crate::data::bulk;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::options::{ApiAccess, UpOptions};
 use crate::session::Session;
 use crate::state::{restore_note, secrets};
 use crate::ui::{OutputMode, pluralize};

@@ -47,7 +47,7 @@ pub(crate) fn check_lifecycle_with_existing_roles(bed: &AwsTestBed, engine: &str
 
     kvctl(&up).exits(0);
     assert_eq!(client.ec2("DescribeInstances", &[]).body.matches("instance-profile/team-nodes").count(), 3);
-    let digest = kvctl::provider::digest::sha256(&bed.file("bin/kvnode-aarch64")).expect("readable");
+    let digest = kvctl::tools::digest::sha256(&bed.file("bin/kvnode-aarch64")).expect("readable");
     assert!(bed.inventory().lines.iter().any(|line| line.contains(&digest)), "the aarch64 binary is the artifact");
     kvctl("verify all").exits(0);
     kvctl("cluster down --yes --delete-data").exits(0);

@@ -25,7 +25,7 @@ pub(crate) fn repair_and_delete_without_secrets(bed: &AwsTestBed, engine: &str, 
     write_spec(bed, "share_secrets: false\ndeletion_protection: true\n");
     kvctl(&format!("{UP} --engine {engine}")).exits(0);
     assert_eq!(stored(bed), (true, 0));
-    let digest = kvctl::provider::digest::sha256(&bed.file("bin/kvnode")).expect("readable");
+    let digest = kvctl::tools::digest::sha256(&bed.file("bin/kvnode")).expect("readable");
     let secrets =
         || ["ca.pem", "tokens", "nodes/b1/key.pem"].map(|name| read_parameter(bed, &format!("/kvstore-dev/{name}")));
     let before = (secrets(), running_instance(bed, "a1"));

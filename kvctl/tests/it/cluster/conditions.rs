@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kvclient::types::ConditionKind::{self, *};
 use kvclient::{Client, Config};
-use kvctl::provider::local::process::ProcessRecord;
+use kvctl::nodes::process::ProcessRecord;
 use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 use serde_json::Value;

@@ -186,7 +186,7 @@ fn latencies_are_read_from_the_metrics_of_a_real_node() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let metrics = runtime.block_on(client.metrics()).expect("metrics");
     // Turns the successful put into a failure, in the node's own format.
-    let latencies = kvctl::provider::nodes::metrics::parse_latencies(&metrics.replace("code=\"2", "code=\"5"));
+    let latencies = kvctl::nodes::metrics::parse_latencies(&metrics.replace("code=\"2", "code=\"5"));
     assert!(latencies.failed > 0 && latencies.buckets.len() > 1, "{metrics}");
     assert!(latencies.buckets.last().is_some_and(|(bound, count)| bound.is_infinite() && *count > 0), "{metrics}");
 }

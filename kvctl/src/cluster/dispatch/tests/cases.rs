@@ -8,12 +8,12 @@ use std::path::Path;
 use clap::{CommandFactory, FromArgMatches};
 
 use crate::cli::Cli;
+use crate::cli::commands::properties::CommandProperties;
 use crate::cluster::dispatch::target::{Location, TargetSource};
-use crate::cluster::layout::Provider;
-use crate::commands::properties::CommandProperties;
 use crate::context::selection::{AwsLabels, DescribedCluster, Effect, ProviderScope, SelectionInput, select};
 use crate::context::{ClusterContext, Contexts};
 use crate::error::CommandError;
+use crate::lifecycle::layout::Provider;
 use crate::session::Session;
 use crate::settings::endpoint::ConnectionEnv;
 use crate::settings::{Environment, Settings};

@@ -1,0 +1,267 @@
+//! The commands that run an engine. Each loads the cluster, selects the engine, and opens a transaction if it may change
+//! the cluster.
+//!
+//! Each also ends the event stream of `-o jsonl`, so that a reader can distinguish a failure from a kill.
+
+use std::path::Path;
+
+use infra::network::Network;
+use infra::provider::aws::configured_region;
+use serde::Serialize;
+
+use super::account::connection::{AwsTarget, resolve};
+use super::account::daemon_record;
+use super::account::placement::{PlacementPurpose, place_in_vpc};
+use super::engine::terraform::driver::TerraformSetup;
+use super::engine::{sdk, terraform};
+use super::state::{AwsCommand, SecretUse, has_record, in_transaction, resolve_current};
+use super::target::{read_network, saved_spec_file};
+use super::up::repair_only;
+use crate::context::AwsEngine;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::lifecycle::health::status::ClusterAssessment;
+use crate::lifecycle::options::{
+    AdoptOptions, DownOptions, PlanOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
+};
+use crate::lifecycle::request::ClusterRequest;
+use crate::lifecycle::unfinished::repair_refusal;
+use crate::lifecycle::{certificates, partitions};
+use crate::session::Session;
+use crate::state::certificate_plan::CertificatePlan;
+use crate::ui::OutputMode;
+
+#[derive(Serialize)]
+struct EndEvent {
+    event: &'static str,
+    exit_code: u8,
+}
+
+/// Runs a command, and prints the final event with its exit code.
+async fn with_end_event(
+    session: &Session,
+    command: impl Future<Output = Result<Exit, CommandError>>,
+) -> Result<Exit, CommandError> {
+    let result = command.await;
+    if session.settings.output == OutputMode::Jsonl {
+        let exit = result.as_ref().map_or_else(CommandError::exit, |exit| *exit);
+        let exit_code = if exit == Exit::Ok && session.has_token_changes { Exit::Findings } else { exit } as u8;
+        session.ui.json_line(&EndEvent { event: "end", exit_code })?;
+    }
+    result
+}
+
+/// Loads the cluster. Warns if no file or record names its region and the default differs from the AWS configuration.
+async fn load_cluster(
+    session: &Session,
+    request: &ClusterRequest,
+    secrets: SecretUse,
+) -> Result<AwsTarget, CommandError> {
+    let target = Box::pin(resolve_current(session, request, secrets)).await?;
+    let region = target.network.region();
+    let uses_default_region = request.file.is_none() && target.pinned.is_none();
+    if uses_default_region && let Some(configured) = configured_region().await.filter(|configured| configured != region)
+    {
+        session.ui.warn(format!(
+            "warning: without a file the region is {region}, although your AWS configuration names {configured}\n         \
+             to write a file for {configured}: kvctl cluster init --provider aws"
+        ));
+    }
+    Ok(target)
+}
+
+/// Returns the engine from the command line, else the cluster's recorded engine, else the default.
+fn select_engine(tools: &ToolOptions, target: &AwsTarget) -> AwsEngine {
+    tools.engine.or(target.pinned.as_ref().map(|place| place.engine)).unwrap_or_default()
+}
+
+/// Runs `cluster plan`, which is a dry run of `up` that can save its plan.
+pub(crate) async fn plan(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &PlanOptions,
+) -> Result<Exit, CommandError> {
+    with_end_event(session, Box::pin(plan_or_apply(session, request, &options.as_dry_run(), options.out.as_deref())))
+        .await
+}
+
+pub(crate) async fn up(session: &Session, request: &ClusterRequest, options: &UpOptions) -> Result<Exit, CommandError> {
+    if options.repair_only {
+        return with_end_event(session, Box::pin(repair(session, request, options))).await;
+    }
+    with_end_event(session, Box::pin(plan_or_apply(session, request, options, None))).await
+}
+
+/// Runs `up --repair-only`. The request only selects the cluster, whose recorded specification is used.
+async fn repair(session: &Session, request: &ClusterRequest, options: &UpOptions) -> Result<Exit, CommandError> {
+    let selected = load_cluster(session, request, SecretUse::Required).await?;
+    if !has_record(&selected.dir)? {
+        return Err(repair_refusal(&format!("{} has no state in {}", selected.name, selected.network.region())));
+    }
+    let recorded = resolve(session, &ClusterRequest::recorded(&selected.state_entry.label))?;
+    let target = &Box::pin(place_in_vpc(session, recorded, PlacementPurpose::Inspect)).await?;
+
+    // A schedule that lacks Terraform must fail now, and not only when an instance has.
+    let engine = select_engine(&options.tools, target);
+    terraform::check_binary(session, &ToolOptions { engine: Some(engine), ..options.tools.clone() }).await?;
+
+    let repair = async |command: AwsCommand<'_>| repair_only::run(command, engine, options).await;
+    Box::pin(in_transaction(session, target, SecretUse::Required, repair)).await
+}
+
+/// Runs `up`. A dry run only prints the plan, and saves it to `out` if that is given.
+async fn plan_or_apply(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &UpOptions,
+    out: Option<&Path>,
+) -> Result<Exit, CommandError> {
+    let tools = &options.tools;
+    terraform::check_binary(session, tools).await?;
+
+    // A dry run needs the secrets only under Terraform. The engine is known only once the cluster is loaded, so that
+    // case loads it a second time.
+    let secrets = if options.dry_run { SecretUse::IfCached } else { SecretUse::Required };
+    let mut target = load_cluster(session, request, secrets).await?;
+    let engine = select_engine(tools, &target);
+    if options.dry_run && engine == AwsEngine::Terraform {
+        target = Box::pin(resolve_current(session, request, SecretUse::Required)).await?;
+    }
+
+    // `up` records this choice. A cluster from before the records is known by its binary, and keeps its settings.
+    if !target.is_recorded() && daemon_record::recorded_digest(&target)?.is_none() {
+        target.network = target.network.with_backups_by_default();
+    }
+
+    let purpose = PlacementPurpose::for_up(options.dry_run, options.plan.is_some());
+    let target = &Box::pin(place_in_vpc(session, target, purpose)).await?;
+    daemon_record::check_declared_settings(target)?;
+    let spec = target.network.draft();
+    partitions::warn_if_too_few(session, spec.partitions, spec.replicas, spec.zones.iter().map(|zone| zone.nodes));
+    if !options.dry_run {
+        let up = async |command: AwsCommand<'_>| super::up::run(command, engine, options).await;
+        return Box::pin(in_transaction(session, target, SecretUse::Required, up)).await;
+    }
+
+    certificates::note_due(session, &target.dir, CertificatePlan::of_network(&target.network));
+    match engine {
+        AwsEngine::Sdk => Box::pin(sdk::plan::run(session, target, options, out)).await,
+        AwsEngine::Terraform => Box::pin(terraform::plan::run(session, target, options, out)).await,
+    }
+}
+
+pub(crate) async fn down(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &DownOptions,
+) -> Result<Exit, CommandError> {
+    let remove = async |command: AwsCommand<'_>| {
+        command.transaction.refuse_protected(options.dry_run).await?;
+        super::down::run(command, select_engine(&options.tools, command.target), options).await
+    };
+    let command = async {
+        terraform::check_binary(session, &options.tools).await?;
+        let target = load_cluster(session, request, SecretUse::None).await?;
+        in_transaction(session, &target, SecretUse::None, remove).await
+    };
+    with_end_event(session, Box::pin(command)).await
+}
+
+/// Runs `cluster adopt`, which moves a cluster to the other engine.
+pub(crate) async fn adopt(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &AdoptOptions,
+) -> Result<Exit, CommandError> {
+    let command = async {
+        let target = load_cluster(session, request, SecretUse::Required).await?;
+        let target = Box::pin(place_in_vpc(session, target, PlacementPurpose::Inspect)).await?;
+        let adopt = async |command: AwsCommand<'_>| terraform::adopt::run(command, options).await;
+        in_transaction(session, &target, SecretUse::Required, adopt).await
+    };
+    with_end_event(session, Box::pin(command)).await
+}
+
+pub(crate) async fn status(session: &Session, request: &ClusterRequest) -> Result<Exit, CommandError> {
+    let command = async {
+        let target = load_cluster(session, request, SecretUse::IfCached).await?;
+        let target = Box::pin(place_in_vpc(session, target, PlacementPurpose::Inspect)).await?;
+        super::status::report::run(session, &target).await
+    };
+    with_end_event(session, Box::pin(command)).await
+}
+
+/// Assesses the nodes as [`status`] does, without printing a report. Returns `None` if the cluster has no instance.
+pub(crate) async fn assess(
+    session: &Session,
+    request: &ClusterRequest,
+) -> Result<Option<ClusterAssessment>, CommandError> {
+    // Loading the shared state would change the state directory, which a command that is running may hold.
+    let target = Box::pin(place_in_vpc(session, resolve(session, request)?, PlacementPurpose::Inspect)).await?;
+    Box::pin(super::status::report::assess_nodes(session, &target)).await
+}
+
+/// Returns the network in the cluster's state, which any operator may have changed last.
+pub(crate) async fn recorded_network(session: &Session, request: &ClusterRequest) -> Result<Network, CommandError> {
+    let target = load_cluster(session, request, SecretUse::None).await?;
+    let path = saved_spec_file(&target.dir);
+    if !path.exists() {
+        let message = format!("no specification of {} is recorded in {}", target.name, target.network.region());
+        return Err(
+            CommandError::usage(message).hint("to find the cluster: kvctl cluster list --provider aws --region REGION")
+        );
+    }
+    read_network(&path)
+}
+
+/// Runs a subcommand of `kvctl terraform`. Three of them are `cluster` commands with that engine.
+pub(crate) async fn terraform_step(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &TerraformOptions,
+) -> Result<Exit, CommandError> {
+    let base = options.as_up();
+    let setup = TerraformSetup { terraform: options.terraform.as_deref(), ..TerraformSetup::default() };
+    let find_cluster = async |secrets, purpose| {
+        let target = load_cluster(session, request, secrets).await?;
+        Box::pin(place_in_vpc(session, target, purpose)).await
+    };
+
+    match options.step.clone() {
+        TerraformStep::Plan { kvnode, out, skip_preflight } => {
+            let options = UpOptions { kvnode, dry_run: true, skip_preflight, ..base };
+            with_end_event(session, Box::pin(plan_or_apply(session, request, &options, out.as_deref()))).await
+        }
+        TerraformStep::Apply { kvnode, plan, timeout, accept_outage, accept_risk, skip_preflight } => {
+            let mut session = session.clone();
+            session.accepts_risk = accept_risk;
+            let options = UpOptions { kvnode, plan, timeout: Some(timeout), accept_outage, skip_preflight, ..base };
+            up(&session, request, &options).await
+        }
+        TerraformStep::Destroy { delete_data, dry_run, timeout } => {
+            down(session, request, &DownOptions { delete_data, dry_run, timeout: Some(timeout), ..options.as_down() })
+                .await
+        }
+        TerraformStep::Variables { kvnode, out } => {
+            let target = find_cluster(SecretUse::Required, PlacementPurpose::Plan).await?;
+            Box::pin(terraform::variables::run(session, &target, kvnode.as_deref(), out.as_deref())).await
+        }
+        TerraformStep::Bootstrap { dry_run } => {
+            let command = async {
+                terraform::check_binary(session, &base.tools).await?;
+                let target = find_cluster(SecretUse::None, PlacementPurpose::Inspect).await?;
+                terraform::bootstrap::run(session, &target, setup, dry_run).await
+            };
+            with_end_event(session, Box::pin(command)).await
+        }
+        TerraformStep::Unlock { id } => {
+            let command = async {
+                terraform::check_binary(session, &base.tools).await?;
+                let target = find_cluster(SecretUse::None, PlacementPurpose::Inspect).await?;
+                let unlock = async |command: AwsCommand<'_>| terraform::unlock::run(command, setup, &id).await;
+                in_transaction(session, &target, SecretUse::None, unlock).await
+            };
+            with_end_event(session, Box::pin(command)).await
+        }
+    }
+}

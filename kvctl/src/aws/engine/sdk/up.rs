@@ -1,0 +1,284 @@
+//! The SDK engine's part of `cluster up`: it applies a plan, and plans again until nothing is left.
+//!
+//! The plan that was shown is the one applied: after a prompt, or with a saved plan, AWS is observed again and a stale
+//! plan is refused.
+
+use std::cell::Cell;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use infra::plan::{Plan, PlanStep, Risk, StepAction};
+use kvnode_runtime::clock;
+use serde::Serialize;
+
+use super::DEFAULT_TIMEOUT;
+use super::plan::render;
+use crate::aws::account::connection::AwsConnection;
+use crate::aws::account::failure::{self, CommandStage, DURING_UP, UP_COMMAND};
+use crate::aws::account::{daemon_record, volumes};
+use crate::aws::change::{StageEngine, StageScope, StagesOutcome};
+use crate::aws::engine::interface::{Engine, UpSummary};
+use crate::aws::nodes::boot::{BootMonitor, target_node};
+use crate::aws::observation::PendingChange;
+use crate::aws::resources::apply::{apply_plan, apply_plan_with_wait_flag};
+use crate::aws::resources::observe::{self, ObservedPlan};
+use crate::aws::resources::overview::print_result;
+use crate::aws::resources::short_plan;
+use crate::aws::state::AwsCommand;
+use crate::context::AwsEngine;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::lifecycle::options::UpOptions;
+use crate::state::{ClusterDir, ClusterLock};
+use crate::ui::{Stream, pluralize};
+use crate::user_file;
+
+/// Maximum number of plans applied per run. The second repairs the effects of a lost response or a stale read, and the
+/// rest are a safety margin.
+const MAX_ROUNDS: u32 = 4;
+/// Size limit of a saved plan in bytes, enough for hundreds of nodes.
+const MAX_PLAN_BYTES: u64 = 64 * 1024 * 1024;
+
+/// The JSON output of `cluster up`.
+#[derive(Serialize)]
+struct AwsUpReport<'a> {
+    #[serde(flatten)]
+    summary: &'a UpSummary<'a>,
+    steps: usize,
+    calls: usize,
+}
+
+pub(crate) struct SdkEngine<'a> {
+    command: AwsCommand<'a>,
+    options: &'a UpOptions,
+    connected: AwsConnection,
+    /// The time from which the timeout counts.
+    began: Cell<Instant>,
+    steps_done: Cell<usize>,
+    _lock: ClusterLock,
+}
+
+impl<'a> SdkEngine<'a> {
+    pub(crate) async fn open(command: AwsCommand<'a>, options: &'a UpOptions) -> Result<Self, CommandError> {
+        let began = Cell::new(clock::monotonic_now());
+        let connected = command.target.connect(command.session, options.kvnode.as_deref()).await?;
+        ClusterDir::ensure_dir(command.target.dir.root())?;
+        Ok(Self { command, options, connected, began, steps_done: Cell::new(0), _lock: command.target.dir.lock()? })
+    }
+
+    /// Applies and plans until only the removal of policies is left, and returns that plan. Fails after [`MAX_ROUNDS`],
+    /// or at too risky a plan.
+    async fn converge(&self, mut plan: Plan, boots: &BootMonitor<'_>) -> Result<Plan, CommandError> {
+        let AwsCommand { session, target, .. } = self.command;
+        // The operator confirmed only the first plan. `--yes` covers a disruptive follow-up, unless that plan was saved.
+        let max_risk = if session.settings.yes && self.options.plan.is_none() { Risk::Disruptive } else { Risk::Safe };
+
+        let confirmed_removals: Vec<PlanStep> = plan.filtered(PlanStep::only_removes_policies).steps;
+        let is_postponed = |step: &PlanStep| confirmed_removals.iter().any(|removal| removal.action == step.action);
+
+        // The target of a stopped node never becomes healthy, and without a quorum nor do the others.
+        let stopped = Box::pin(boots.find_stopped()).await?;
+        let waits_in_vain = |step: &PlanStep| {
+            let may_lack_quorum = !stopped.is_empty() && matches!(step.action, StepAction::Await { .. });
+            target_node(step).is_some_and(|node| stopped.contains(&node) || may_lack_quorum)
+        };
+
+        for round in 1..=MAX_ROUNDS {
+            if plan.steps.iter().any(is_postponed) {
+                plan = plan.filtered(|step| !is_postponed(step));
+            }
+            self.apply_once(&plan.without(waits_in_vain), boots).await?;
+            plan = observe::until_settled(self.command, &self.connected, DURING_UP).await?;
+            if plan.blockers.is_empty() && plan.without(waits_in_vain).steps.iter().all(is_postponed) {
+                return Ok(plan);
+            }
+            failure::refuse_blocked(&plan, AwsEngine::Sdk, DURING_UP)?;
+            if round == MAX_ROUNDS || plan.risk() > max_risk {
+                break;
+            }
+            let steps =
+                if session.ui.is_short(Stream::Stderr) { short_plan::render_steps(&plan) } else { plan.listing() };
+            session.ui.note(format!("{}\n{}", plan.verdict(), steps.trim_end()));
+        }
+
+        let message = format!("{} does not match the specification yet: {}", target.name, plan.verdict());
+        Err(CommandError::new(Exit::Partial, message)
+            .hint("to see the differences: kvctl cluster plan; to continue: kvctl cluster up"))
+    }
+
+    /// Applies `plan`. A failed boot ends it early if all that remains is the wait for healthy load balancer targets.
+    async fn apply_once(&self, plan: &Plan, boots: &BootMonitor<'_>) -> Result<(), CommandError> {
+        // The running plan sets this flag once only the wait for targets remains.
+        let wait_flag = &AtomicBool::default();
+        let only_awaits_targets = || wait_flag.load(Ordering::Relaxed);
+        let work =
+            apply_plan_with_wait_flag(self.command, &self.connected, plan, self.time_left(), UP_COMMAND, wait_flag);
+        // `?` returns only a failed boot. The result of the plan is handled below.
+        let applied = boots.monitor_during(async { Ok(work.await) }, |_| only_awaits_targets()).await?;
+        match applied {
+            Ok(outcome) => {
+                self.steps_done.update(|done| done + outcome.done.len());
+                Ok(())
+            }
+            Err(error) if only_awaits_targets() => {
+                // The nodes may begin to serve and store data without another `up`, so the cluster is no longer new.
+                let is_first_start = false;
+                daemon_record::record_first_start(self.command.target, is_first_start)?;
+                Err(error.hint("to see why a node is not serving: kvctl logs"))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn time_left(&self) -> Duration {
+        self.timeout().saturating_sub(clock::monotonic_now().duration_since(self.began.get()))
+    }
+}
+
+impl StageEngine for SdkEngine<'_> {
+    fn timeout(&self) -> Duration {
+        self.options.timeout.unwrap_or(DEFAULT_TIMEOUT)
+    }
+
+    async fn apply_stage(&self, command: AwsCommand<'_>, scope: StageScope<'_>) -> Result<(), CommandError> {
+        let target = command.target;
+        let connected = &target.connect(command.session, self.options.kvnode.as_deref()).await?;
+        // Each call observes again, and plans both the stage and the removal of the data of nodes that left the ring.
+        let plan_stage = async || {
+            let ObservedPlan { observed, plan, .. } = observe::plan(target, connected, DURING_UP).await?;
+            failure::refuse_blocked(&plan, AwsEngine::Sdk, DURING_UP)?;
+            let stage =
+                Plan::stage(&connected.desired, &observed, scope.replaced).avoiding(scope.abandoned, &target.network);
+            scope.check_stopped_nodes(&stage.stopped_nodes())?;
+            let aws_has_secrets = true;
+            target.ensure_secrets(aws_has_secrets)?;
+            let proven = volumes::identify(target, &observed)?.without_unproven(&observed);
+            let retired_data_removal = Plan::remains(&proven, scope.retired);
+            Ok::<_, CommandError>((stage, retired_data_removal))
+        };
+
+        // Deleting a retired node may fail if its zone is down, and use up the timeout. So all other changes are
+        // applied first.
+        if !scope.retired.is_empty() {
+            let (stage, _) = plan_stage().await?;
+            let other_changes = stage.without_deletions();
+            if !other_changes.is_empty() {
+                apply_plan(command, connected, &other_changes, self.timeout(), UP_COMMAND).await?;
+            }
+        }
+
+        let (stage, retired_data_removal) = plan_stage().await?;
+        for plan in [stage, retired_data_removal].iter().filter(|plan| !plan.is_empty()) {
+            apply_plan(command, connected, plan, self.timeout(), UP_COMMAND).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Engine for SdkEngine<'_> {
+    type Confirmed = Plan;
+
+    fn connection(&self) -> &AwsConnection {
+        &self.connected
+    }
+
+    fn saved_steps(&self, current: &ObservedPlan) -> Result<Option<Plan>, CommandError> {
+        self.options.plan.as_deref().map(|path| load_saved_plan(path, current)).transpose()
+    }
+
+    /// Returns the plan that the operator has confirmed, or `None` if there is nothing to change.
+    async fn propose(&self, pending: &PendingChange<'_>) -> Result<Option<Plan>, CommandError> {
+        let AwsCommand { session, target, .. } = self.command;
+        let plan = &pending.resources.plan;
+        if plan.is_empty() && pending.is_settled() {
+            return Ok(None);
+        }
+
+        session.ui.note(render(session, target, &self.connected, pending, session.ui.is_short(Stream::Stderr)));
+        if !session.settings.yes {
+            target.confirm_change(session)?;
+            // The resources may have changed while the prompt was open.
+            let observed = observe::read_resources(target, &self.connected, CommandStage::Untouched).await?;
+            plan.check(&observed).map_err(|stale| stale_plan_error(&stale))?;
+        }
+
+        target.ensure_secrets(pending.has_parameters())?;
+        Ok(Some(plan.clone()))
+    }
+
+    /// Applies what the stages of a node change have left of `plan`. The returned plan has notes and postponed steps.
+    async fn apply(&self, plan: &Plan, stages: StagesOutcome, boots: &BootMonitor<'_>) -> Result<Plan, CommandError> {
+        if stages == StagesOutcome::NotStaged {
+            return self.converge(plan.clone(), boots).await;
+        }
+
+        // The stages have done the work of `plan`. What remains, mainly the wait for healthy targets, gets a full
+        // timeout of its own, as each stage did.
+        self.began.set(clock::monotonic_now());
+        self.steps_done.set(plan.steps.len());
+        let remaining = observe::plan(self.command.target, &self.connected, DURING_UP).await?.plan;
+        if stages == StagesOutcome::DeletionsPending {
+            self.apply_once(&remaining.without_deletions(), boots).await?;
+            // The deletions are left to the next `up`, so they are not reported as differences.
+            return Ok(Plan { steps: Vec::new(), ..remaining });
+        }
+
+        // After the stages no step may stop a node, and the empty scope allows none.
+        StageScope::default().check_stopped_nodes(&remaining.stopped_nodes())?;
+        self.converge(remaining, boots).await
+    }
+
+    async fn apply_postponed(&self, remaining: &Plan) -> Result<(), CommandError> {
+        if remaining.is_empty() {
+            return Ok(());
+        }
+
+        let hint =
+            "all other changes are complete; to keep a managed policy, add it to `node_policies` in cluster.yaml";
+        let applied = apply_plan(self.command, &self.connected, remaining, self.timeout(), UP_COMMAND).await;
+        let steps = applied.map_err(|error| error.hint(hint))?.done.len();
+        self.steps_done.update(|done| done + steps);
+        Ok(())
+    }
+
+    fn node_timeout(&self) -> Option<Duration> {
+        if self.command.target.network.has_load_balancer() { None } else { Some(self.time_left()) }
+    }
+
+    fn report(&self, summary: &UpSummary<'_>, _: Option<&Plan>, remaining: &Plan) -> Result<Exit, CommandError> {
+        let UpSummary { cluster, account, region, seconds, .. } = summary;
+        let steps = self.steps_done.get();
+        let calls = self.connected.cloud.clients().log().count();
+
+        let mut text = if summary.changed {
+            let steps = pluralize(steps, "step");
+            format!("Cluster {cluster} is up in {region}, account {account}: {steps}, {calls} calls, {seconds:.0} s.")
+        } else {
+            format!("No changes: cluster {cluster} is as desired in {region}, account {account} ({calls} calls).")
+        };
+        text.extend(remaining.notes.iter().map(|note| format!("\n  note      {}  {}", note.name, note.text)));
+        text.push_str(&summary.render_footer());
+
+        print_result(self.command.session, &AwsUpReport { summary, steps, calls }, |ui| ui.outcome(text))?;
+        Ok(Exit::Ok)
+    }
+}
+
+/// Loads a saved plan, and fails if the resources have changed since it was made.
+fn load_saved_plan(path: &Path, observation: &ObservedPlan) -> Result<Plan, CommandError> {
+    let text = user_file::read(path, MAX_PLAN_BYTES)
+        .map_err(|error| error.hint_if_missing("to create one: kvctl cluster plan --out FILE"))?;
+    let plan = Plan::from_json(&text)
+        .map_err(|error| CommandError::usage(format!("{} is not a saved plan", path.display())).because(&error))?;
+    if plan.cluster != observation.plan.cluster {
+        let message = format!("{} is for cluster {}, not {}", path.display(), plan.cluster, observation.plan.cluster);
+        return Err(CommandError::usage(message));
+    }
+    plan.check(&observation.observed).map_err(|stale| stale_plan_error(&stale))?;
+    Ok(plan)
+}
+
+fn stale_plan_error(stale: &infra::plan::StalePlan) -> CommandError {
+    CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; plan again: kvctl cluster plan")
+}

@@ -1,0 +1,233 @@
+//! Terraform's part of `cluster up`: it applies the plan that was shown, and reports what still differs.
+//!
+//! Resources that are missing from the state are imported, not created again. What was added by hand is left to the
+//! operator, because another Terraform configuration may own it.
+
+use std::path::Path;
+use std::time::Duration;
+
+use infra::plan::{Plan, PlanStep};
+use infra::provider::aws::StateBucketStatus;
+use infra::terraform::ChangeCounts;
+use serde::Serialize;
+
+use super::apply::{self, AFTER_CHANGES, TerraformPlan};
+use super::driver::{DEFAULT_TIMEOUT, StateSource, TerraformDriver, TerraformSetup};
+use super::{failure, output};
+use crate::aws::account::connection::AwsConnection;
+use crate::aws::change::{StageEngine, StageScope, StagesOutcome};
+use crate::aws::engine::interface::{Engine, UpSummary};
+use crate::aws::nodes::boot::BootMonitor;
+use crate::aws::observation::PendingChange;
+use crate::aws::resources::observe;
+use crate::aws::resources::overview::print_result;
+use crate::aws::state::AwsCommand;
+use crate::aws::terraform::TerraformPlanFile;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::lifecycle::options::UpOptions;
+use crate::ui::Stream;
+
+/// The JSON output of a Terraform apply.
+#[derive(Serialize)]
+struct TerraformApplyReport<'a> {
+    #[serde(flatten)]
+    summary: &'a UpSummary<'a>,
+    engine: &'static str,
+    counts: ChangeCounts,
+    /// Resources that are unexpected or differ from the specification.
+    #[serde(rename = "odd")]
+    differences: Vec<String>,
+    /// For each of `differences`, how to resolve it.
+    fixes: Vec<String>,
+}
+
+pub(crate) struct TerraformEngine<'a> {
+    command: AwsCommand<'a>,
+    options: &'a UpOptions,
+    driver: TerraformDriver<'a>,
+}
+
+impl<'a> TerraformEngine<'a> {
+    pub(crate) async fn open(command: AwsCommand<'a>, options: &'a UpOptions) -> Result<Self, CommandError> {
+        let driver = TerraformDriver::begin(command.session, command.target, TerraformSetup::of_up(options)).await?;
+        Ok(Self { command, options, driver })
+    }
+
+    /// Makes a plan, or loads the saved one.
+    async fn plan(&self, pending: &PendingChange<'_>, source: StateSource) -> Result<TerraformPlan, CommandError> {
+        self.driver.init(source).await?;
+        let Some(path) = &self.options.plan else {
+            return TerraformPlan::create(&self.driver, &pending.resources, pending.nodes.outdated(), source).await;
+        };
+
+        // Terraform runs in its own directory, where a relative path would name another file.
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        let file = self.driver.workspace.show(&path).await.map_err(|error| failure::from_terraform(&error, "show"))?;
+        refuse_other_cluster(&file, self.command.target.name.as_str(), &path)?;
+        Ok(TerraformPlan::of_saved(file, &pending.resources.plan, pending.nodes.outdated()))
+    }
+
+    /// Names the differences early if `up` is about to wait. One of them, such as an ACL entry that denies health
+    /// checks, may make the wait fail, and then no report follows.
+    fn warn_before_waiting(&self, remaining: &Plan) {
+        if remaining.summary().wait == 0 {
+            return;
+        }
+        let AwsCommand { session, target, .. } = self.command;
+        for step in remaining.changes() {
+            let difference = describe_difference(step);
+            let fix = step.manual_fix(&target.network);
+            session.ui.warn(format!("warning: this may keep nodes from serving: {difference}\n         {fix}"));
+        }
+    }
+}
+
+/// Stages run in the workspace that [`Engine::propose`] has initialized.
+impl StageEngine for TerraformEngine<'_> {
+    fn timeout(&self) -> Duration {
+        self.options.timeout.unwrap_or(DEFAULT_TIMEOUT)
+    }
+
+    /// Plans and applies one stage of a node change. It skips the abandoned nodes, which are down and leaving.
+    async fn apply_stage(&self, command: AwsCommand<'_>, scope: StageScope<'_>) -> Result<(), CommandError> {
+        let mut driver = TerraformDriver::for_stage(command, TerraformSetup::of_up(self.options)).await?;
+        driver.stop_managing_nodes(command.transaction, scope.abandoned).await?;
+        let current = driver.observe(AFTER_CHANGES).await?;
+        let aws_has_secrets = true;
+        driver.write_variables(aws_has_secrets)?;
+
+        let plan = TerraformPlan::create(&driver, &current, scope.replaced, StateSource::Bucket).await?;
+        scope.check_stopped_nodes(&plan.file.changes.stopped_nodes())?;
+        if plan.is_empty() { Ok(()) } else { Box::pin(apply::run(command, &driver, &plan)).await }
+    }
+}
+
+impl Engine for TerraformEngine<'_> {
+    type Confirmed = TerraformPlan;
+
+    fn connection(&self) -> &AwsConnection {
+        &self.driver.connected
+    }
+
+    /// Returns the plan that the operator has confirmed, or `None` if there is nothing to change.
+    async fn propose(&self, pending: &PendingChange<'_>) -> Result<Option<TerraformPlan>, CommandError> {
+        let AwsCommand { session, target, .. } = self.command;
+        output::print_cautions(session, pending);
+        self.driver.write_variables(pending.has_parameters())?;
+
+        // The real plan needs the state bucket. Setting that up is a change, so the operator first confirms a preview.
+        let bucket_status = self.driver.bucket_status().await?;
+        let mut confirmed = None;
+        let has_saved_plan = self.options.plan.is_some();
+        if bucket_status != StateBucketStatus::Complete && !has_saved_plan {
+            let preview = self.plan(pending, StateSource::of(&bucket_status)).await?;
+            session.ui.note(output::render_plan(&self.driver, &preview, &bucket_status, pending, Stream::Stderr));
+            target.confirm_change(session)?;
+            self.driver.ensure_bucket().await?;
+            confirmed = Some(preview.file.changes);
+        }
+
+        let plan = self.plan(pending, StateSource::Bucket).await?;
+        if plan.is_empty() && pending.is_settled() {
+            self.warn_before_waiting(&pending.resources.plan);
+            return Ok(None);
+        }
+        let is_already_confirmed = confirmed.as_ref() == Some(&plan.file.changes);
+        if !is_already_confirmed {
+            let text = output::render_plan(&self.driver, &plan, &StateBucketStatus::Complete, pending, Stream::Stderr);
+            session.ui.note(text);
+            target.confirm_change(session)?;
+        }
+        Ok(Some(plan))
+    }
+
+    /// Applies `plan` unless the stages of a node change have done so, and returns the differences that remain.
+    async fn apply(
+        &self,
+        plan: &TerraformPlan,
+        stages: StagesOutcome,
+        boots: &BootMonitor<'_>,
+    ) -> Result<Plan, CommandError> {
+        match stages {
+            StagesOutcome::NotStaged => {
+                // A failed boot is reported, but must not cut Terraform's run short.
+                let is_awaited = |_: &_| false;
+                boots.monitor_during(Box::pin(apply::run(self.command, &self.driver, plan)), is_awaited).await?;
+            }
+            // The stages have already made the changes of `plan`.
+            StagesOutcome::Complete => {}
+            // The next `up` repeats the failed deletions, so they do not count as differences.
+            StagesOutcome::DeletionsPending => {
+                return Ok(self.driver.observe(AFTER_CHANGES).await?.plan.without_deletions());
+            }
+        }
+
+        let remaining = observe::until_settled(self.command, self.connection(), AFTER_CHANGES).await?;
+        self.warn_before_waiting(&remaining);
+        Ok(remaining)
+    }
+
+    /// Terraform registers the targets and does not wait for them.
+    fn node_timeout(&self) -> Option<Duration> {
+        Some(self.timeout())
+    }
+
+    fn report(
+        &self,
+        summary: &UpSummary<'_>,
+        applied: Option<&TerraformPlan>,
+        remaining: &Plan,
+    ) -> Result<Exit, CommandError> {
+        let document = TerraformApplyReport {
+            summary,
+            engine: "terraform",
+            counts: applied.map(|plan| plan.file.changes.counts()).unwrap_or_default(),
+            differences: remaining.changes().map(describe_difference).collect(),
+            fixes: remaining.changes().map(|step| step.manual_fix(&self.command.target.network)).collect(),
+        };
+        print_result(self.command.session, &document, |ui| ui.outcome(render_report(&document)))?;
+        Ok(if document.differences.is_empty() { Exit::Ok } else { Exit::Findings })
+    }
+}
+
+fn describe_difference(step: &PlanStep) -> String {
+    format!("{}  {}  ({})", step.key, step.name, step.because)
+}
+
+/// Refuses another cluster's saved plan. A plan embeds its state's location, so it would change that cluster.
+fn refuse_other_cluster(planned: &TerraformPlanFile, cluster: &str, path: &Path) -> Result<(), CommandError> {
+    // A plan that cannot be parsed names no cluster, so it is refused too.
+    let variables = planned.variables();
+    let variable = |name: &str| variables[name]["value"].as_str().unwrap_or_default();
+    let plan_cluster = format!("{}-{}", variable("project"), variable("environment"));
+    if plan_cluster == cluster {
+        return Ok(());
+    }
+    let message = format!("{} is a plan for cluster {plan_cluster}, not {cluster}", path.display());
+    Err(CommandError::usage(message).hint("nothing was changed"))
+}
+
+fn render_report(document: &TerraformApplyReport<'_>) -> String {
+    let TerraformApplyReport { summary, differences, fixes, .. } = document;
+    let UpSummary { cluster, account, region, seconds, .. } = summary;
+    let ChangeCounts { add, change, remove, import } = document.counts;
+    let imported = if import == 0 { String::new() } else { format!(", {import} imported") };
+    let mut text = match summary.changed {
+        true => format!(
+            "Cluster {cluster} is up in {region}, account {account}, by Terraform: {add} created, {change} changed, \
+             {remove} destroyed{imported}, {seconds:.0} s."
+        ),
+        false => {
+            format!("No changes: cluster {cluster} matches its Terraform configuration in {region}, account {account}.")
+        }
+    };
+
+    for (line, fix) in differences.iter().zip(fixes) {
+        text.push_str(&format!("\n  odd       {line}\n            {fix}"));
+    }
+    if !differences.is_empty() {
+        text.push_str("\n  check it  kvctl verify all");
+    }
+    text + &summary.render_footer()
+}

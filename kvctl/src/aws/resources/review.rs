@@ -1,0 +1,66 @@
+//! What `plan` and `up` say about a cluster before they show the plan, with either engine.
+//!
+//! It calls nothing in AWS, so `--skip-preflight` does not skip it.
+
+use infra::observed::ObservedCluster;
+use infra::plan::RoleUpgrade;
+use infra::resource::Kind;
+
+use crate::aws::account::connection::{AwsConnection, AwsTarget};
+use crate::aws::state;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::session::Session;
+
+/// Warns of the specification's risks, and announces an upgrade of the nodes' IAM role, which no plan shows.
+///
+/// # Errors
+/// The cluster is new, and its name would let one cluster's IAM policy reach another's resources (exit 13).
+pub(crate) fn review_cluster(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    observed: &ObservedCluster,
+) -> Result<(), CommandError> {
+    if let Some(overlap) = target.network.name_overlap() {
+        if is_new(target, observed)? {
+            return Err(CommandError::new(Exit::Refused, overlap)
+                .hint("nothing was changed; choose another `project` or `environment` in cluster.yaml"));
+        }
+        session.ui.warn(format!("{overlap}; to avoid that, restore a backup into a cluster with another name"));
+    }
+    if let Some(risk) = target.network.gateway_risk() {
+        session.ui.warn(risk);
+    }
+
+    for upgrade in RoleUpgrade::find(&connected.desired, observed) {
+        let (role, lack) = (upgrade.role, upgrade.describe_lack());
+        session.ui.note(format!("the role {role} {lack}; `up` corrects that, if you may change the role"));
+    }
+    note_backup_permission(session, target, connected, observed);
+    Ok(())
+}
+
+/// kvctl does not change an existing role, so it says what that needs before the backup bucket is created.
+fn note_backup_permission(
+    session: &Session,
+    target: &AwsTarget,
+    connected: &AwsConnection,
+    observed: &ObservedCluster,
+) {
+    let network = &target.network;
+    let Some(profile) = &network.existing().instance_profile else { return };
+    let bucket = network.backup_bucket(&connected.caller.account);
+    if network.has_backups() && !observed.of(Kind::Bucket).any(|found| found.name == bucket) {
+        session.ui.note(format!(
+            "note: for the daily backups, the role of {profile} needs s3:PutObject and s3:ListBucket on {bucket}; to \
+             print all its permissions: kvctl aws policy --role nodes -f FILE"
+        ));
+    }
+}
+
+/// An incomplete observation does not prove that a cluster is new.
+fn is_new(target: &AwsTarget, observed: &ObservedCluster) -> Result<bool, CommandError> {
+    let has_resources = observed.found.iter().any(|found| found.cluster() == Some(target.name.as_str()));
+    Ok(!has_resources && observed.unseen.is_empty() && !state::has_record(&target.dir)?)
+}

@@ -1,0 +1,510 @@
+//! `cluster up` on hosts: sets the machines up as nodes and brings the cluster into service. It is idempotent.
+//!
+//! All checks run before a host is changed. The playbook configures all hosts in parallel and restarts no running node;
+//! only `node_settings` are rolled out. Other pending restarts are reported at the end. Hosts are cleaned only after their nodes have left the ring. If a host of a
+//! formed cluster is absent, the others are started, but the ring is not changed.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use infra::hosts::Host;
+use infra::topology::NodeName;
+use kvclient::Client;
+use kvnode_api::types::NodeDocument;
+use kvnode_runtime::clock;
+use serde_json::json;
+
+use super::change::{DEFAULT_TIMEOUT, HostChange, RESUME_HINT};
+use super::control::ansible::{AnsibleBinary, AnsibleWorkspace, Playbook, PlaybookResult};
+use super::control::cluster_state::HostsState;
+use super::control::facts::HostFacts;
+use super::control::inventory::AnsibleInventory;
+use super::control::ssh::Ssh;
+use super::control::{cluster_state, inventory, read_token};
+use super::disruptions::HostsSettings;
+use super::progress::AnsibleDisplay;
+use super::requirements::{self, Inspections};
+use super::target::{HostsTarget, read, resolve};
+use super::{access, credentials, failure, lost_data, observation};
+use crate::advice::quote_path;
+use crate::error::CommandError;
+use crate::exit_code::Exit;
+use crate::lifecycle::closed_start;
+use crate::lifecycle::deadline::UpDeadline;
+use crate::lifecycle::node_settings::SettingsRollout;
+use crate::lifecycle::options::UpOptions;
+use crate::lifecycle::request::ClusterRequest;
+use crate::lifecycle::ring::resize::RingResizer;
+use crate::lifecycle::startup::ClusterStartup;
+use crate::lifecycle::up_report::{UpNodeReport, UpReport};
+use crate::lifecycle::{certificates, first_use, partitions, save_context};
+use crate::local::control::launch;
+use crate::local::control::observe::NodeClients;
+use crate::nodes::shared_settings::{SharedSettings, with_engine};
+use crate::session::Session;
+use crate::state::secrets;
+use crate::tools::digest::sha256;
+use crate::ui::pluralize;
+use crate::ui::progress::ProgressDisplay;
+
+/// How long the nodes get to serve requests while a host is absent. Without a quorum they never do.
+const DEGRADED_TIMEOUT: Duration = Duration::from_secs(30);
+const UNCHANGED_HINT: &str = "nothing was changed";
+
+pub(super) struct HostsUpOptions<'a> {
+    pub(super) request: &'a ClusterRequest,
+    pub(super) binary: Option<&'a Path>,
+    pub(super) ansible: Option<&'a Path>,
+    pub(super) up: &'a UpOptions,
+}
+
+/// Checks the hosts, has the plan confirmed, saves the local state, and only then changes the hosts.
+pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Result<Exit, CommandError> {
+    let began = clock::monotonic_now();
+    let target = resolve(session, options.request)?;
+    check_local_inputs(session, &target)?;
+    let ssh = observation::ssh_client(session, &target)?;
+
+    let _lock = target.dir.lock()?;
+    let provider = HostsSettings { session, ssh: &ssh, recorded: options.request.without_changes() };
+    let rollout = &SettingsRollout::new(session, &target.dir, provider, options.request.node_settings(), options.up);
+    rollout.resume().await?;
+
+    // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
+    let mut target = resolve(session, options.request)?;
+
+    let ansible = find_ansible(session, options.ansible).await?;
+    let ObservedHosts { change, stopped } = observe_all(session, &target, &ssh, options).await?;
+    let reachable_hosts = change.absent.exclude_from(target.desired.hosts());
+    let inspections = requirements::check(session, &ssh, &target.desired, &reachable_hosts).await?;
+
+    access::open_tunnels(session, &target).await?;
+    if target.state.formed {
+        credentials::refuse_revoked_admin_token(&target).await?;
+        credentials::compare_tokens(session, &target).await?;
+    }
+
+    let resize_plan = change.preview_resize(target.state.formed).await;
+    resize_plan.show_and_confirm(session, target.name().as_str())?;
+
+    if let Some(declared) = options.request.node_settings().filter(|_| !target.state.formed) {
+        target.state.settings.clone_from(declared);
+    }
+    prepare_cluster_dir(session, &mut target, options.binary)?;
+
+    // The playbook would start the stopped nodes with the recorded settings.
+    let timeout = options.up.timeout;
+    let deadline = UpDeadline::new(began, timeout, DEFAULT_TIMEOUT);
+    let earlier_settings = with_engine(&target.state.settings, target.desired.draft().engine);
+    // In a restore, no node may start before the playbook has delivered the mark for a closed ring.
+    if target.state.formed && session.restore_command.is_none() && rollout.start_stopped(&stopped).await? {
+        target.state = HostsState::load(&target.dir)?;
+    }
+
+    let run = HostsUpRun { session, ssh: &ssh, ansible, change: &change, inspections, rollout, deadline, timeout };
+    let workspace = run.first_workspace(&target, &stopped, &earlier_settings)?;
+    if !change.absent.is_empty() {
+        let absent_hosts_error = run.start_reachable_nodes(&target, &workspace).await?;
+        return Err(absent_hosts_error);
+    }
+
+    let is_new_cluster = !target.state.formed;
+    let AppliedChange { hosts_changed, has_failed_deletions } = run.apply(&mut target, &workspace).await?;
+    let settings_changed = rollout.finish().await?;
+    let changed = hosts_changed || is_new_cluster || !resize_plan.is_empty() || settings_changed;
+
+    let stale = nodes_needing_restart(&ssh, &target).await;
+    let exit = print_report(session, &target, changed, &stale, began)?;
+    Ok(if has_failed_deletions { Exit::Partial } else { exit })
+}
+
+fn check_local_inputs(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
+    save_context::check_writable(session, target.name().as_str())?;
+    certificates::check_api_certificate(target.desired.topology())?;
+    partitions::warn_for_topology(session, target.desired.topology());
+    Ok(())
+}
+
+/// Writes the binary, the state, the secrets and any renewed certificates to the cluster's directory on this machine.
+fn prepare_cluster_dir(session: &Session, target: &mut HostsTarget, binary: Option<&Path>) -> Result<(), CommandError> {
+    // The warning reads the previous specification, which `save_state_and_secrets` overwrites.
+    if target.state.formed {
+        warn_if_api_certificate_toggled(session, target);
+    }
+
+    store_binary(session, target, binary)?;
+    save_state_and_secrets(target)?;
+    closed_start::record_and_mark(session, &target.dir)?;
+    certificates::renew_due(session, &target.dir, target.hosts.topology())?;
+    Ok(())
+}
+
+/// Warns if the desired specification adds or removes `api_certificate`.
+fn warn_if_api_certificate_toggled(session: &Session, target: &HostsTarget) {
+    let Ok(saved) = read(&cluster_state::specification_file(&target.dir)) else { return };
+    if saved.draft().api_certificate.is_some() != target.desired.draft().api_certificate.is_some() {
+        session.ui.warn(
+            "adding or removing api_certificate takes effect at a restart; afterwards run: kvctl rolling-restart",
+        );
+    }
+}
+
+struct ObservedHosts {
+    change: HostChange,
+    /// The staying nodes that are set up, but do not run.
+    stopped: Vec<NodeName>,
+}
+
+/// Observes the hosts and runs the checks that can fail before anything is installed or started.
+async fn observe_all(
+    session: &Session,
+    target: &HostsTarget,
+    ssh: &Ssh,
+    options: &HostsUpOptions<'_>,
+) -> Result<ObservedHosts, CommandError> {
+    let task = session.ui.progress().task("hosts");
+    task.waiting("connecting over ssh");
+    let observations = observation::observe(ssh, &target.hosts).await;
+    let data_evidence = lost_data::assess(target, &observations);
+
+    let (change, staying) = HostChange::classify(target, observations)?;
+    let managed = observation::refuse_unmanaged(target, staying).inspect_err(|_| task.failed(""))?;
+    let unreached_leaving = change.lost.len();
+    let unreached_staying = change.absent.all().len();
+    let unreached = unreached_leaving + unreached_staying;
+    task.done(&format!("{} reached", target.hosts.hosts().len() - unreached));
+
+    // This may mount volumes, so it comes after the check that the hosts are ours.
+    lost_data::require_data(session, ssh, target, data_evidence).await?;
+
+    let binary = select_binary(session, target, options.binary)?;
+    observation::check_binary_compatible(&binary, managed.iter().map(|(host, facts)| (*host, facts)))?;
+    let stopped = managed.iter().filter(|(_, facts)| facts.is_stopped()).map(|(host, _)| host.node.name.clone());
+    Ok(ObservedHosts { change, stopped: stopped.collect() })
+}
+
+/// Finds Ansible: the given path, else the configured one, else the one in the search path.
+pub(super) async fn find_ansible(session: &Session, given: Option<&Path>) -> Result<AnsibleBinary, CommandError> {
+    let given = given.or(session.settings.ansible.as_deref());
+    let found = AnsibleBinary::find(given, &session.settings.search_path).await;
+    found.map_err(|error| failure::from_ansible(error, "nothing was changed"))
+}
+
+/// Returns the binary for the hosts: the given one, else the cluster's stored one, else the one next to kvctl.
+pub(super) fn select_binary(
+    session: &Session,
+    target: &HostsTarget,
+    given: Option<&Path>,
+) -> Result<PathBuf, CommandError> {
+    let stored = target.state.program.as_deref().map(|digest| cluster_state::stored_binary_path(&target.dir, digest));
+    match stored {
+        Some(stored) if given.is_none() && stored.exists() => Ok(stored),
+        _ => Ok(launch::find_binary(given, &session.settings.search_path)?),
+    }
+}
+
+/// Stores the kvnode binary in the cluster's directory. Once the ring is formed, a different binary is refused.
+fn store_binary(session: &Session, target: &mut HostsTarget, given: Option<&Path>) -> Result<(), CommandError> {
+    if let Some(digest) = &target.state.program {
+        let stored = cluster_state::stored_binary_path(&target.dir, digest);
+        let is_different = given.map(sha256).transpose()?.is_some_and(|given_digest| given_digest != *digest);
+        if is_different && target.state.formed {
+            return Err(CommandError::new(Exit::Refused, "the cluster runs a different binary from the one given")
+                .hint("nothing was changed; to change it, node by node: kvctl rolling-restart --upgrade PATH"));
+        }
+        if !is_different && stored.exists() {
+            return Ok(());
+        }
+    }
+
+    // A formed cluster whose stored copy is missing may get it back, but only from an identical binary.
+    let binary = launch::find_binary(given, &session.settings.search_path)?;
+    let digest = cluster_state::store_binary(&target.dir, &binary)?;
+    let previous_digest = target.state.program.replace(digest.clone());
+    if target.state.formed && previous_digest.is_some_and(|previous_digest| previous_digest != digest) {
+        return Err(CommandError::new(Exit::Refused, "the cluster's binary is no longer in the state directory")
+            .hint("nothing was changed; name the same one: kvctl cluster up --kvnode PATH"));
+    }
+    Ok(())
+}
+
+fn save_state_and_secrets(target: &HostsTarget) -> Result<(), CommandError> {
+    // Save the desired hosts first, so that an interrupted run resumes towards them.
+    if target.state.formed {
+        cluster_state::save_target_spec(&target.dir, &target.desired)?;
+    }
+    // Save before creating secrets, so that a directory with secrets always identifies its cluster.
+    target.state.save(&target.dir, &target.hosts)?;
+    secrets::ensure(&target.dir, target.hosts.topology(), target.state.formed)?;
+    Ok(read_token::ensure(&target.dir)?)
+}
+
+/// The state of one `cluster up` run.
+struct HostsUpRun<'a> {
+    session: &'a Session,
+    ssh: &'a Ssh,
+    ansible: AnsibleBinary,
+    change: &'a HostChange,
+    inspections: Inspections,
+    rollout: &'a SettingsRollout<'a, HostsSettings<'a>>,
+    deadline: UpDeadline,
+    timeout: Option<Duration>,
+}
+
+struct AppliedChange {
+    hosts_changed: bool,
+    /// Whether a host that has left the cluster still has its data.
+    has_failed_deletions: bool,
+}
+
+impl HostsUpRun<'_> {
+    /// Brings all hosts to their desired state.
+    async fn apply(
+        &self,
+        target: &mut HostsTarget,
+        workspace: &AnsibleWorkspace,
+    ) -> Result<AppliedChange, CommandError> {
+        let mut changed = self.set_up(workspace, self.change.queryable.hosts()).await?.changed();
+
+        let progress = self.session.ui.progress();
+        let desired_ring = self.change.desired_ring().with_accepted_risk(self.session);
+        let resizer = RingResizer { desired_ring, progress: &progress, deadline: self.deadline.fixed() };
+        self.bring_into_service(target, &progress, &resizer).await?;
+
+        // Update the context first, so that no client is sent to a leaving node.
+        save_context::save(self.session, target.name().as_str(), target.context())?;
+        let mut has_failed_deletions = false;
+        if self.change.has_leaving_hosts() {
+            has_failed_deletions = self.change.retire(self.session, self.ssh, workspace, &resizer).await?;
+            // Run the playbook again, so that the remaining hosts' firewalls no longer admit the removed ones.
+            let inventory = inventory::from_hosts(&target.dir, &target.desired, &target.state);
+            let workspace = self.workspace(target, &inventory, RESUME_HINT)?;
+            changed |= self.set_up(&workspace, target.desired.hosts()).await?.changed();
+        }
+
+        // The leaving hosts are gone, so only the desired ones are saved, and no change is left to resume.
+        target.hosts = target.desired.clone();
+        target.state.save(&target.dir, &target.hosts)?;
+        cluster_state::remove_target_spec(&target.dir)?;
+        Ok(AppliedChange { hosts_changed: changed, has_failed_deletions })
+    }
+
+    /// Sets up and starts the nodes of the reachable hosts. `up` must still fail while hosts are absent, so `Ok` holds
+    /// the error that reports them. `Err` means that the reachable nodes could not be started either.
+    async fn start_reachable_nodes(
+        &self,
+        target: &HostsTarget,
+        workspace: &AnsibleWorkspace,
+    ) -> Result<CommandError, CommandError> {
+        let HostChange { absent, queryable, .. } = self.change;
+        let reached = absent.exclude_from(queryable.hosts());
+        self.set_up(workspace, &reached).await?;
+        access::require_apis(self.session, self.ssh, queryable, &reached, &self.inspections).await?;
+
+        let service = if self.probe_ring_members(target, &reached).await? {
+            "the cluster serves requests"
+        } else {
+            "a write and read failed; see: kvctl cluster status"
+        };
+
+        let names = absent.names();
+        let running = pluralize(reached.len(), "node");
+        Ok(absent
+            .report(&format!("without {names}, the cluster has {running} running, and {service}"))
+            .hint(format!("the ring was not changed; when you can reach {names} again: kvctl cluster up"))
+            .hint("if a host is gone for good, replace it in cluster.yaml, and run up with that file"))
+    }
+
+    /// Returns whether a write and a read succeed through each ring member among the `reached` hosts.
+    /// It returns `false` if none of them is a member.
+    async fn probe_ring_members(&self, target: &HostsTarget, reached: &[Host]) -> Result<bool, CommandError> {
+        let all_clients = NodeClients::new(&target.dir, self.change.queryable.topology())?;
+        let mut members = Vec::new();
+        for host in reached {
+            let Some(client) = all_clients.of(&host.node.name) else { continue };
+            // A node that has yet to join serves no requests. One that does not respond may be a member, so it is
+            // probed.
+            let has_yet_to_join = client.cluster().await.is_ok_and(|view| is_outside_ring(&view.nodes, host));
+            if !has_yet_to_join {
+                members.push((host.node.name.clone(), client.clone()));
+            }
+        }
+
+        Ok(self.probe_nodes(members).await)
+    }
+
+    /// Returns whether there are `members`, and a write and a read succeed through each. Shows the progress.
+    async fn probe_nodes(&self, members: Vec<(NodeName, Client)>) -> bool {
+        let task = self.session.ui.progress().task("probe");
+        let explicit_timeout = None;
+        let deadline = UpDeadline::new(clock::monotonic_now(), explicit_timeout, DEGRADED_TIMEOUT);
+        let has_members = !members.is_empty();
+        let serves = has_members && deadline.wait_remote(&task).probe(&members.into_iter().collect()).await.is_ok();
+        if serves {
+            task.done("a quorum write and read through each running node");
+        } else {
+            task.failed("");
+        }
+        serves
+    }
+
+    /// Prepares the first run of the playbook. Hosts other than the `started` ones keep their `earlier` settings, because the
+    /// roll that follows must find those in their files for a rollback.
+    fn first_workspace(
+        &self,
+        target: &HostsTarget,
+        started: &[NodeName],
+        earlier: &SharedSettings,
+    ) -> Result<AnsibleWorkspace, CommandError> {
+        let mut inventory = inventory::from_hosts(&target.dir, &target.hosts, &target.state);
+        for host in target.hosts.hosts().iter().filter(|host| !started.contains(&host.node.name)) {
+            inventory.set_settings(&host.node.name, earlier);
+        }
+        self.workspace(target, &inventory, UNCHANGED_HINT)
+    }
+
+    fn workspace(
+        &self,
+        target: &HostsTarget,
+        inventory: &AnsibleInventory,
+        resume_hint: &str,
+    ) -> Result<AnsibleWorkspace, CommandError> {
+        let workspace = AnsibleWorkspace::prepare(&target.dir, self.ansible.clone(), &inventory.file());
+        workspace.map_err(|error| failure::from_ansible(error, resume_hint))
+    }
+
+    /// Runs the bootstrap playbook on `hosts`.
+    async fn set_up(&self, workspace: &AnsibleWorkspace, hosts: &[Host]) -> Result<PlaybookResult, CommandError> {
+        let display = AnsibleDisplay::new(self.session, hosts);
+        let only: Vec<String> = hosts.iter().map(|host| host.node.name.to_string()).collect();
+        let limit = self.timeout.unwrap_or(DEFAULT_TIMEOUT);
+        // kvctl waits for the ring itself, and can name what blocks it.
+        let variables = json!({ "kvstore_wait_for_ring": false });
+        let playbook = Playbook { name: "bootstrap.yml", only: &only, variables, check: false, limit };
+        let result = display.run(workspace, &playbook, |_| {}).await;
+        display.end(result.as_ref().ok());
+        result.map_err(|error| failure::from_ansible(error, RESUME_HINT))
+    }
+
+    /// Waits for the running nodes, forms or changes the ring, and waits until the desired nodes serve.
+    async fn bring_into_service(
+        &self,
+        target: &mut HostsTarget,
+        progress: &ProgressDisplay,
+        resizer: &RingResizer<'_>,
+    ) -> Result<(), CommandError> {
+        let HostsTarget { dir, state, hosts, desired } = target;
+        // The queryable hosts are the desired ones, and the leaving ones that still have a node.
+        let queryable = &self.change.queryable;
+        access::require_apis(self.session, self.ssh, queryable, queryable.hosts(), &self.inspections).await?;
+        let clients = NodeClients::new(dir, queryable.topology())?;
+        self.await_responses(progress, &clients).await?;
+        access::require_peers(self.session, self.ssh, desired, &clients, &self.inspections).await?;
+
+        // Leaving nodes take part in the ring change, but only the others have to become ready.
+        let was_formed = state.formed;
+        let staying = NodeClients::new(dir, desired.topology())?;
+        let startup = ClusterStartup {
+            progress,
+            topology: desired.topology(),
+            clients: &staying,
+            deadline: &self.deadline,
+            starts_closed: self.session.restore_command.is_some(),
+        };
+        if was_formed {
+            self.await_membership(progress, &clients).await?;
+            startup.reform_ring_if_lost(self.session, dir, &clients).await?;
+            // A roll refuses while partitions move, so this comes before the resize.
+            self.rollout.cure_unready().await?;
+            *state = HostsState::load(dir)?;
+            resizer.converge().await?;
+            // Moving data may have taken long, so the default timeout starts again for the remaining steps.
+            self.deadline.renew(clock::monotonic_now());
+        }
+
+        let record_formed = || -> Result<(), CommandError> {
+            state.formed = true;
+            Ok(state.save(dir, hosts)?)
+        };
+        let no_child_processes: &mut [_] = &mut [];
+        startup.run(no_child_processes, was_formed, record_formed).await?;
+        self.session.ui.note("");
+        Ok(())
+    }
+
+    /// Waits until every node responds.
+    async fn await_responses(&self, progress: &ProgressDisplay, clients: &NodeClients) -> Result<(), CommandError> {
+        let task = progress.task("nodes");
+        for (name, client) in clients.all() {
+            self.deadline.wait_remote(&task).answers(name, client).await.inspect_err(|_| task.failed(""))?;
+        }
+        task.done("all respond");
+        Ok(())
+    }
+
+    /// Waits until every node sees all others.
+    async fn await_membership(&self, progress: &ProgressDisplay, clients: &NodeClients) -> Result<(), CommandError> {
+        let task = progress.task("members");
+        self.deadline.wait_remote(&task).all_see_all(clients).await.inspect_err(|_| task.failed(""))?;
+        Ok(())
+    }
+}
+
+fn is_outside_ring(members: &[NodeDocument], host: &Host) -> bool {
+    !members.iter().any(|member| member.in_ring && member.name == host.node.name.as_str())
+}
+
+/// Returns the nodes whose running binary differs from the installed one. Unreachable hosts are omitted.
+async fn nodes_needing_restart(ssh: &Ssh, target: &HostsTarget) -> Vec<String> {
+    let observations = observation::observe(ssh, &target.hosts).await;
+    let stale = observations.iter().filter(|observed| observed.facts.as_ref().is_ok_and(HostFacts::restart_is_due));
+    stale.map(|observed| observed.host.node.name.to_string()).collect()
+}
+
+fn print_report(
+    session: &Session,
+    target: &HostsTarget,
+    changed: bool,
+    stale: &[String],
+    began: Instant,
+) -> Result<Exit, CommandError> {
+    let context = target.context();
+    if let Some(digest) = target.state.program.as_deref().filter(|_| !stale.is_empty()) {
+        // A plain roll would keep the running binary.
+        let binary = quote_path(&cluster_state::stored_binary_path(&target.dir, digest));
+        let nodes: String = stale.iter().map(|node| format!(" --node {node}")).collect();
+        let command = format!("kvctl rolling-restart{nodes} --upgrade {binary}");
+        session.ui.note(format!("{} still run the old binary; to switch: {command}", stale.join(", ")));
+    }
+    if session.is_machine_readable() {
+        let local_pid = None;
+        let nodes = target.hosts.topology().nodes().iter().map(|node| UpNodeReport::new(node, local_pid)).collect();
+        session.ui.json(&UpReport::new(context, changed, began, nodes))?;
+        return Ok(Exit::Ok);
+    }
+    session.ui.outcome(render_report(target, changed))?;
+    Ok(Exit::Ok)
+}
+
+fn render_report(target: &HostsTarget, changed: bool) -> String {
+    let topology = target.hosts.topology();
+    let context = target.context();
+    let tolerance =
+        if topology.survives_zone_loss() { "any one zone may fail" } else { "the loss of one zone stops it" };
+    let state = if changed { "is up" } else { "was up already, nothing to do" };
+    let cluster = &context.cluster;
+    let nodes = topology.nodes().len();
+    let zones = topology.zone_count();
+    [
+        format!(
+            "Cluster {cluster} {state}: {} in {}; {tolerance}.\n",
+            pluralize(nodes, "host"),
+            pluralize(zones, "zone")
+        ),
+        first_use::render(&context),
+        "  see it    kvctl cluster status        kvctl ring show".to_owned(),
+        "  roll it   kvctl rolling-restart --dry-run".to_owned(),
+        "  stop it   kvctl cluster down          (data stays; --delete-data removes it)".to_owned(),
+    ]
+    .join("\n")
+}

@@ -1,0 +1,28 @@
+//! The steps and reports of `cluster up`, `down` and `list` that providers share.
+//!
+//! `startup` brings started nodes into service, and `save_context` records how to reach them. `up_report`,
+//! `down_report` and `listing` are the commands' results. `certificates` renews those that are due, and `partitions`
+//! warns if there are too few. `lost_data` keeps an empty store from replacing a lost one. `deadline` limits the waits.
+//! `node_settings` rolls out the settings that cluster.yaml declares.
+
+pub(crate) mod certificates;
+pub(crate) mod closed_start;
+pub(crate) mod deadline;
+pub(crate) mod declared_tokens;
+pub(crate) mod down_report;
+pub(crate) mod first_use;
+pub(crate) mod health;
+pub(crate) mod layout;
+pub(crate) mod listing;
+pub(crate) mod logs;
+pub(crate) mod lost_data;
+pub(crate) mod node_settings;
+pub(crate) mod options;
+pub(crate) mod partitions;
+pub(crate) mod request;
+pub(crate) mod ring;
+pub(crate) mod save_context;
+pub(crate) mod spec_file;
+pub(crate) mod startup;
+pub(crate) mod unfinished;
+pub(crate) mod up_report;

@@ -1,0 +1,147 @@
+//! Reads specification files: the one that `-f` names, and the copies in the state directory.
+//!
+//! The former may be a pipe, or change while a command runs. So it is read once, and then passed on as a [`SpecFile`].
+
+use std::io::{self, Read};
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+
+use infra::spec::{self, MAX_BYTES, SpecError, Specification};
+use kvnode_api::tokens::TokenDefinition;
+
+use super::declared_tokens;
+use crate::advice::quote_path;
+use crate::error::CommandError;
+use crate::nodes::node_settings;
+use crate::roll::settings::NodeSettings;
+use crate::user_file;
+
+/// The content of the file that `-f` names.
+#[derive(Debug, Clone)]
+pub(crate) struct SpecFile {
+    pub(crate) specification: Specification,
+    /// `None` if the file lacks the key, which leaves the nodes' settings as they are.
+    pub(crate) node_settings: Option<NodeSettings>,
+    /// `None` if the file lacks the key, which leaves the tokens as they are.
+    pub(crate) tokens: Option<Vec<TokenDefinition>>,
+    path: PathBuf,
+    text: String,
+    /// Whether it came from standard input or a pipe, which no later command can read.
+    is_stream: bool,
+}
+
+impl SpecFile {
+    /// Reads a file, or standard input for `-`.
+    ///
+    /// # Errors
+    /// The file is missing, too large or invalid, or a pipe has delivered no settings.
+    pub(crate) fn read(path: &Path) -> Result<Self, CommandError> {
+        let is_stream = is_stdin(path) || path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
+        let text = if is_stdin(path) { read_stdin()? } else { read_text(path)? };
+        let parsed = spec::parse_with_node_settings(&text, node_settings::find_problem);
+        let (specification, node_settings) = parsed.map_err(|error| invalid_file_error(path, &error))?;
+        let tokens = declared_tokens::parse(&text).map_err(|error| invalid_file_error(path, &error))?;
+        let file = Self { specification, node_settings, tokens, path: path.to_owned(), text, is_stream };
+
+        // An empty file means the default cluster, but an empty pipe usually means that its writer failed.
+        if is_stream && file.is_empty() {
+            return Err(CommandError::usage(format!("{} is empty", file.name()))
+                .hint("nothing was changed; check the command that prints the specification"));
+        }
+        Ok(file)
+    }
+
+    /// Checks the settings for a command that rolls them out, and returns its warnings.
+    ///
+    /// # Errors
+    /// kvnode cannot start with them.
+    pub(crate) fn check_node_settings(&self) -> Result<Vec<String>, CommandError> {
+        let Some(settings) = &self.node_settings else { return Ok(Vec::new()) };
+        let parsed = spec::parse_with_node_settings(&self.text, node_settings::find_start_problem);
+        parsed.map_err(|error| invalid_file_error(&self.path, &error))?;
+        Ok(node_settings::warnings(settings))
+    }
+
+    /// Returns the name of its cluster, if it states one.
+    pub(crate) fn named_cluster(&self) -> Option<&str> {
+        spec::read_yaml(&self.text)?.get("cluster").map(|_| described_cluster(&self.specification))
+    }
+
+    /// Returns its name for messages.
+    pub(crate) fn name(&self) -> String {
+        describe(&self.path)
+    }
+
+    /// Returns the value of `-f` for a suggested command.
+    pub(crate) fn argument(&self) -> String {
+        if self.is_stream { "FILE".to_owned() } else { quote_path(&self.path) }
+    }
+
+    /// Resolves a path in the specification: relative to the file, or for a stream to the current directory.
+    pub(crate) fn resolve_path(&self, path: impl AsRef<Path>) -> PathBuf {
+        let base = if self.is_stream { PathBuf::new() } else { self.path.with_file_name("") };
+        let path = base.join(path);
+        std::path::absolute(&path).unwrap_or(path)
+    }
+
+    /// Whether it has no key outside its comments. That means the default cluster, but more often results from a failed
+    /// template or copy.
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.text.lines().any(|line| line.split('#').next().is_some_and(|code| code.contains(':')))
+    }
+
+    /// Whether `nodes_per_zone` has no effect, because every zone sets `nodes`.
+    pub(crate) fn overrides_nodes_per_zone(&self) -> bool {
+        spec::overrides_nodes_per_zone(&self.text)
+    }
+
+    /// Describes the empty values in the exceptions of `denied` rows.
+    pub(crate) fn policy_warnings(&self) -> Vec<String> {
+        if self.is_empty() { Vec::new() } else { spec::policy_warnings(&self.text) }
+    }
+}
+
+/// Returns the name of the cluster that a specification describes.
+pub(crate) fn described_cluster(specification: &Specification) -> &str {
+    match specification {
+        Specification::Local(topology) => topology.cluster().as_str(),
+        Specification::Hosts(hosts) => hosts.cluster().as_str(),
+        Specification::Aws(network) => network.cluster(),
+    }
+}
+
+/// Reads a specification in the state directory.
+///
+/// # Errors
+/// The file is missing, too large or invalid. All problems are listed with their line numbers.
+pub(crate) fn read_specification(path: &Path) -> Result<Specification, CommandError> {
+    spec::parse(&read_text(path)?).map_err(|error| invalid_file_error(path, &error))
+}
+
+pub(crate) fn is_stdin(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+/// Reads the text of a specification from standard input.
+pub(crate) fn read_stdin() -> Result<String, CommandError> {
+    let unreadable = |error: io::Error| CommandError::usage("cannot read standard input").because(&error);
+    let mut bytes = Vec::new();
+    // Reading one byte beyond the limit reveals an input that is too long.
+    io::stdin().lock().take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(unreadable)?;
+    if bytes.len() > MAX_BYTES {
+        return Err(CommandError::usage(format!("standard input is longer than {MAX_BYTES} bytes")));
+    }
+    text_file::normalize(&bytes).and_then(text_file::decode_utf8).map_err(unreadable)
+}
+
+fn read_text(path: &Path) -> Result<String, CommandError> {
+    user_file::read(path, MAX_BYTES as u64).map_err(|error| error.hint_if_missing("to create one: kvctl cluster init"))
+}
+
+fn invalid_file_error(path: &Path, error: &SpecError) -> CommandError {
+    CommandError::usage(format!("{} has {error}", describe(path)))
+}
+
+fn describe(path: &Path) -> String {
+    if is_stdin(path) { "standard input".to_owned() } else { path.display().to_string() }
+}
