@@ -11,7 +11,8 @@ use kvnode_runtime::clock;
 use nix::sys::resource::{Resource, getrlimit};
 
 use crate::lifecycle::health::check::{CheckGrade, DoctorCheck, disk_grade};
-use crate::local::control::{launch, ports};
+use crate::local::control::ports;
+use crate::nodes::daemon;
 use crate::platform;
 use crate::session::Session;
 use crate::state::check_private;
@@ -174,7 +175,7 @@ fn is_chrony_synchronised() -> bool {
 }
 
 fn check_daemon(session: &Session) -> DoctorCheck {
-    let binary = match launch::find_binary(None, &session.settings.search_path) {
+    let binary = match daemon::find_binary(None, &session.settings.search_path) {
         Ok(binary) => binary,
         Err(error) => {
             return DoctorCheck::new("daemon", CheckGrade::Fail, error.to_string()).with_fix("build it: make build");

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use infra::topology::NodeName;
 
-use crate::roll::driver::{ActionError, RollDriver};
+use crate::nodes::action::ActionError;
+use crate::roll::driver::RollDriver;
 
 /// A fault to inject into a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -20,7 +20,7 @@ use super::requirements::Inspections;
 use super::target::{self, HostsTarget};
 use super::{failure, logins, observation};
 use crate::error::CommandError;
-use crate::local::control::observe::NodeClients;
+use crate::nodes::clients::NodeClients;
 use crate::session::Session;
 
 /// How long running nodes get to connect to each other before their hosts are probed. A probe leaves a warning in the

@@ -24,7 +24,7 @@ use crate::lifecycle::health::certificates::WARN_DAYS;
 use crate::lifecycle::health::check::{CheckGrade, DataCheck, DoctorCheck, disk_grade};
 use crate::lifecycle::health::health_checks;
 use crate::lifecycle::health::status::find_member;
-use crate::local::control::observe::NodeClients;
+use crate::nodes::clients::NodeClients;
 use crate::nodes::report::state_name;
 use crate::session::Session;
 use crate::ui::table::format_bytes;

@@ -15,7 +15,7 @@ use super::target::HostsTarget;
 use super::{access, observation};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::local::control::observe::NodeClients;
+use crate::nodes::clients::NodeClients;
 use crate::nodes::credentials::{ExpectedCredentials, Unconfirmed, fetch_metrics};
 use crate::session::Session;
 use crate::state::secrets;

@@ -19,7 +19,8 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::health::status::{self, ClusterAssessment};
 use crate::lifecycle::unfinished::Unfinished;
-use crate::local::control::observe::{self, NodeClients};
+use crate::nodes::clients;
+use crate::nodes::clients::NodeClients;
 use crate::nodes::observation::ClockOffset;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
@@ -103,7 +104,7 @@ pub(super) async fn assess<'a>(
 
 /// Returns the state that a node reports, or `None` if it does not respond.
 async fn query_node(client: &Client) -> Option<ObservedProcess> {
-    let health = observe::probe_health(client).await;
+    let health = clients::probe_health(client).await;
     if health == ProcessHealth::Silent {
         return None;
     }

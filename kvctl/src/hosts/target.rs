@@ -18,7 +18,7 @@ use crate::lifecycle::health::single_copy;
 use crate::lifecycle::layout::{LayoutOptions, invalid_spec_error};
 use crate::lifecycle::request::ClusterRequest;
 use crate::lifecycle::spec_file::read_specification;
-use crate::local::control::observe::configured_endpoint;
+use crate::nodes::clients::configured_endpoint;
 use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
 

@@ -18,7 +18,6 @@ use super::change::{DEFAULT_TIMEOUT, HostChange, RESUME_HINT};
 use super::control::ansible::{AnsibleBinary, AnsibleWorkspace, Playbook, PlaybookResult};
 use super::control::cluster_state::HostsState;
 use super::control::facts::HostFacts;
-use super::control::inventory::AnsibleInventory;
 use super::control::ssh::Ssh;
 use super::control::{cluster_state, inventory, read_token};
 use super::disruptions::HostsSettings;
@@ -38,9 +37,10 @@ use crate::lifecycle::ring::resize::RingResizer;
 use crate::lifecycle::startup::ClusterStartup;
 use crate::lifecycle::up_report::{UpNodeReport, UpReport};
 use crate::lifecycle::{certificates, first_use, partitions, save_context};
-use crate::local::control::launch;
-use crate::local::control::observe::NodeClients;
-use crate::nodes::shared_settings::{SharedSettings, with_engine};
+use crate::nodes::clients::NodeClients;
+use crate::nodes::daemon;
+use crate::nodes::inventory::AnsibleInventory;
+use crate::nodes::shared_settings::{NodeSettings, with_engine};
 use crate::session::Session;
 use crate::state::secrets;
 use crate::tools::digest::sha256;
@@ -199,7 +199,7 @@ pub(super) fn select_binary(
     let stored = target.state.program.as_deref().map(|digest| cluster_state::stored_binary_path(&target.dir, digest));
     match stored {
         Some(stored) if given.is_none() && stored.exists() => Ok(stored),
-        _ => Ok(launch::find_binary(given, &session.settings.search_path)?),
+        _ => Ok(daemon::find_binary(given, &session.settings.search_path)?),
     }
 }
 
@@ -218,7 +218,7 @@ fn store_binary(session: &Session, target: &mut HostsTarget, given: Option<&Path
     }
 
     // A formed cluster whose stored copy is missing may get it back, but only from an identical binary.
-    let binary = launch::find_binary(given, &session.settings.search_path)?;
+    let binary = daemon::find_binary(given, &session.settings.search_path)?;
     let digest = cluster_state::store_binary(&target.dir, &binary)?;
     let previous_digest = target.state.program.replace(digest.clone());
     if target.state.formed && previous_digest.is_some_and(|previous_digest| previous_digest != digest) {
@@ -354,7 +354,7 @@ impl HostsUpRun<'_> {
         &self,
         target: &HostsTarget,
         started: &[NodeName],
-        earlier: &SharedSettings,
+        earlier: &NodeSettings,
     ) -> Result<AnsibleWorkspace, CommandError> {
         let mut inventory = inventory::from_hosts(&target.dir, &target.hosts, &target.state);
         for host in target.hosts.hosts().iter().filter(|host| !started.contains(&host.node.name)) {

@@ -6,8 +6,8 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use crate::local::control::launch::StartedNode;
 use crate::nodes::bootstrap::BootstrapWait;
+use crate::nodes::daemon::StartedNode;
 use crate::ui::progress::ProgressTask;
 
 pub(crate) struct UpDeadline {

@@ -8,7 +8,7 @@ use infra::topology::ClusterName;
 use super::layout::LayoutOptions;
 use super::spec_file::SpecFile;
 use crate::error::CommandError;
-use crate::roll::settings::NodeSettings;
+use crate::nodes::shared_settings::NodeSettings;
 
 /// One cluster, which need not exist yet.
 #[derive(Debug, Clone)]

@@ -6,7 +6,7 @@ use infra::topology::Topology;
 
 use crate::context::{ClusterContext, Contexts, REMOTE, taken_name_error};
 use crate::error::CommandError;
-use crate::local::control::observe::current_endpoint;
+use crate::nodes::clients::current_endpoint;
 use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
 

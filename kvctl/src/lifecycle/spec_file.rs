@@ -13,7 +13,7 @@ use super::declared_tokens;
 use crate::advice::quote_path;
 use crate::error::CommandError;
 use crate::nodes::node_settings;
-use crate::roll::settings::NodeSettings;
+use crate::nodes::shared_settings::NodeSettings;
 use crate::user_file;
 
 /// The content of the file that `-f` names.

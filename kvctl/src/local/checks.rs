@@ -8,12 +8,13 @@ use infra::processes::ObservedProcess;
 use infra::topology::{NodeName, Topology};
 
 use super::control::launch;
-use super::control::observe::{self, NodeClients};
+use super::control::observe;
 use crate::error::CommandError;
 use crate::lifecycle::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::lifecycle::health::status::ClusterAssessment;
 use crate::lifecycle::health::{certificates, health_checks};
 use crate::lifecycle::unfinished::Unfinished;
+use crate::nodes::clients::NodeClients;
 use crate::nodes::process::{self, ProcessRecord};
 use crate::roll::artifacts;
 use crate::state::certificate_plan::CertificatePlan;

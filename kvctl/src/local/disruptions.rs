@@ -13,7 +13,9 @@ use crate::exit_code::Exit;
 use crate::lifecycle::node_settings::{SettingsProvider, warn_of_ignored_settings};
 use crate::lifecycle::request::ClusterRequest;
 use crate::lifecycle::unfinished::{Unfinished, admit_roll};
+use crate::nodes::daemon;
 use crate::nodes::lease_guard::LeaseGuard;
+use crate::nodes::process;
 use crate::roll::artifacts;
 use crate::roll::change::RollChange;
 use crate::roll::runner::{Roll, RollOptions, effective_change};
@@ -32,10 +34,10 @@ pub(crate) async fn rolling_restart(
     let change = effective_change(&dir, options, journal.as_ref(), artifacts::store_change)?;
     if let Some((config, node)) = change.config.as_deref().zip(topology.nodes().first()) {
         let flags = launch::node_arguments(&topology, node, &dir, launch::MachineResources::observe(), Some(config));
-        warn_of_ignored_settings(session, config, |name| launch::flag_value(&flags, &format!("--{name}")).is_some());
+        warn_of_ignored_settings(session, config, |name| process::flag_value(&flags, &format!("--{name}")).is_some());
     }
 
-    let binary = launch::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
+    let binary = daemon::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
     let driver = LocalRollDriver::new(dir.clone(), saved, topology, change.clone(), binary)?;
     let driver = driver.with_lease_guard(LeaseGuard::new(options.purpose.is_part_of_up()));
     Roll { session, options, dir: &dir, driver: &driver, unfinished_roll: unfinished.roll_report() }
@@ -67,7 +69,7 @@ pub(crate) async fn drill(
 ) -> Result<DrillOutcome, CommandError> {
     let (dir, saved, topology) = load_existing(session, request)?;
     let plan = DrillPlan::new(options, &topology)?;
-    let binary = launch::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
+    let binary = daemon::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
     let clients = plan.clients(&dir, &topology)?;
     let driver = LocalRollDriver::new(dir, saved, topology, RollChange::default(), binary)?;
     runner::run(session, &driver, &plan, clients).await

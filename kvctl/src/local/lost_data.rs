@@ -5,10 +5,10 @@
 use futures_util::future::join_all;
 use infra::topology::Topology;
 
-use super::control::observe::NodeClients;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::lost_data::LostData;
+use crate::nodes::clients::NodeClients;
 use crate::state::{ClusterDir, LocalClusterState};
 
 /// The subdirectories of a data directory in which the engines keep a store.

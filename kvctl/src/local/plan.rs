@@ -16,6 +16,7 @@ use crate::exit_code::Exit;
 use crate::lifecycle::request::ClusterRequest;
 use crate::lifecycle::ring::resize::ResizePlan;
 use crate::lifecycle::{certificates, partitions};
+use crate::nodes::daemon;
 use crate::nodes::process::ProcessRecord;
 use crate::roll::settings::SettingsPlan;
 use crate::session::Session;
@@ -192,8 +193,8 @@ pub(super) fn find_binary(
     session: &Session,
     target: &LocalTarget,
     named: Option<&std::path::Path>,
-) -> Result<PathBuf, launch::Error> {
+) -> Result<PathBuf, daemon::Error> {
     let saved_binary = target.saved.as_ref().and_then(|saved| saved.program.clone());
     let named = named.map(std::path::Path::to_owned).or(saved_binary);
-    launch::find_binary(named.as_deref(), &session.settings.search_path)
+    daemon::find_binary(named.as_deref(), &session.settings.search_path)
 }

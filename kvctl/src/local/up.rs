@@ -15,8 +15,7 @@ use kvnode_api::credentials::CERTIFICATE;
 use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 
-use super::control::launch::{self, StartedNode};
-use super::control::observe::{NodeClients, configured_endpoint};
+use super::control::launch;
 use super::control::ports;
 use super::disruptions::LocalSettings;
 use super::target::{self, LocalTarget};
@@ -33,10 +32,13 @@ use crate::lifecycle::startup::ClusterStartup;
 use crate::lifecycle::unfinished::Unfinished;
 use crate::lifecycle::up_report::seconds_since;
 use crate::lifecycle::{certificates, partitions, save_context};
+use crate::nodes::clients::{NodeClients, configured_endpoint};
 use crate::nodes::credentials::{ExpectedCredentials, fetch_metrics};
+use crate::nodes::daemon;
+use crate::nodes::daemon::StartedNode;
+use crate::nodes::names::format_nodes;
 use crate::nodes::process::{self, ProcessRecord, ProcessStatus};
 use crate::roll::artifacts;
-use crate::roll::reason::format_nodes;
 use crate::roll::releases;
 use crate::roll::runner::journal_file;
 use crate::session::Session;
@@ -188,7 +190,7 @@ fn find_binary(
     up: &UpOptions,
 ) -> Result<PathBuf, CommandError> {
     plan::find_binary(session, target, up.kvnode.as_deref()).map_err(|error| match error {
-        launch::Error::NoProgram { .. } => {
+        daemon::Error::NoProgram { .. } => {
             let no_port_overrides = &[];
             let command = retry_command(request, no_port_overrides);
             CommandError::failed(error.to_string())

@@ -15,11 +15,12 @@ use kvnode_api::types::{
 };
 use kvnode_runtime::clock;
 
+use super::clients::{NodeClients, probe_health};
+use super::daemon;
+use super::daemon::StartedNode;
+use super::names::format_nodes;
 use super::probe;
 use super::report::{is_disk_full, state_name};
-use crate::local::control::launch::{self, StartedNode};
-use crate::local::control::observe::{NodeClients, probe_health};
-use crate::roll::reason::format_nodes;
 
 const POLL: Duration = Duration::from_millis(25);
 
@@ -38,7 +39,7 @@ fn describe_disks(nodes: &[NodeName]) -> String {
 pub enum Error {
     /// A daemon exited.
     #[error(transparent)]
-    Launch(#[from] launch::Error),
+    Launch(#[from] daemon::Error),
     #[error("timed out after {} s; still waiting: {awaited}", limit.as_secs())]
     TimedOut {
         /// The condition that was still unmet.

@@ -10,7 +10,7 @@ use kvnode_api::types::{LeaseDocument, LeaseRequest};
 use kvnode_runtime::clock;
 use protocol::lease::MAX_LEASE_SECONDS;
 
-use crate::roll::driver::{LeaseRefused, OperatorLease};
+use super::action::{LeaseRefused, OperatorLease};
 
 /// Requests that may each end in a split vote, before the lease counts as held by another operator.
 const MAX_REQUESTS: u32 = 8;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::ClusterNodes;
-use crate::roll::driver::{ActionError, LeaseRefused, OperatorLease};
+use super::action::{ActionError, LeaseRefused, OperatorLease};
 use crate::state::{ClusterDir, ClusterLock, Error, describe_lock_holder};
 
 /// Holds the directory lock and the lease once [`LeaseGuard::take`] succeeds.

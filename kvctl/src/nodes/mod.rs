@@ -4,12 +4,18 @@
 //! three also serve providers with another transport. `forecast` predicts a ring change. Nothing here depends on
 //! processes, machines or load balancers.
 
+pub(crate) mod action;
 pub(crate) mod bootstrap;
+pub(crate) mod clients;
+mod command_error;
 pub(crate) mod credentials;
+pub mod daemon;
 pub(crate) mod forecast;
+pub(crate) mod inventory;
 pub(crate) mod lease;
 pub(crate) mod lease_guard;
 pub mod metrics;
+pub(crate) mod names;
 pub(crate) mod node_settings;
 pub(crate) mod observation;
 pub(crate) mod probe;
@@ -26,8 +32,8 @@ use kvclient::Client;
 use kvnode_api::types::LeaseRequest;
 use kvnode_runtime::clock;
 
+use crate::nodes::action::{ActionError, LeaseRefused, OperatorLease};
 use crate::nodes::observation::{ClusterObservation, NodeObservation, ObservedRing, RollNodeReport};
-use crate::roll::driver::{ActionError, LeaseRefused, OperatorLease};
 use lease::LeaseVote;
 use report::{NodeResponses, RoundTrip};
 

@@ -7,8 +7,8 @@ use std::path::Path;
 use config::file::collect_settings;
 use config::raw::{RawSettings, SettingLocation};
 
+use super::shared_settings::NodeSettings;
 use super::shared_settings::{self, PER_NODE_SETTINGS};
-use crate::roll::settings::NodeSettings;
 use crate::user_file;
 
 /// The first line of a file with declared settings. It also keeps the file from being empty, which AWS would ignore.

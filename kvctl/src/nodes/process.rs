@@ -271,6 +271,12 @@ fn inherited_descriptors() -> Vec<std::os::fd::RawFd> {
     numbers.filter(|number| *number > 2).collect()
 }
 
+/// The value of an option on a daemon's command line.
+#[must_use]
+pub(crate) fn flag_value<'a>(arguments: &'a [String], option: &str) -> Option<&'a str> {
+    arguments.chunks(2).find(|pair| pair[0] == option).and_then(|pair| pair.get(1)).map(String::as_str)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -36,14 +36,14 @@ pub(crate) const PER_NODE_SETTINGS: [&str; 22] = [
     "authentication",
 ];
 
-/// Unparsed setting values by name.
-pub(crate) type SharedSettings = BTreeMap<String, String>;
+/// The unparsed values of the kvnode settings that all nodes may share, by name.
+pub(crate) type NodeSettings = BTreeMap<String, String>;
 
 /// Reads the shared settings of a file.
 ///
 /// # Errors
 /// All errors in the file, each with its position.
-pub(crate) fn parse(path: &str, text: &str) -> Result<SharedSettings, Vec<ConfigError>> {
+pub(crate) fn parse(path: &str, text: &str) -> Result<NodeSettings, Vec<ConfigError>> {
     let mut raw_settings = RawSettings::default();
     let mut errors = Vec::new();
     collect_settings(path, text, &mut raw_settings, &mut errors);
@@ -69,7 +69,7 @@ pub(crate) fn find_ignored(path: &str, text: &str) -> Vec<&'static str> {
 
 /// Returns `settings` plus the storage engine that cluster.yaml names.
 #[must_use]
-pub(crate) fn with_engine(settings: &SharedSettings, engine: StorageEngine) -> SharedSettings {
+pub(crate) fn with_engine(settings: &NodeSettings, engine: StorageEngine) -> NodeSettings {
     let mut all = settings.clone();
     all.extend(engine.setting().map(|engine| ("storage-engine".to_owned(), engine.to_owned())));
     all
@@ -77,7 +77,7 @@ pub(crate) fn with_engine(settings: &SharedSettings, engine: StorageEngine) -> S
 
 /// Replaces the shared settings in a host's configuration, in the format that the playbook writes.
 #[must_use]
-pub(crate) fn merge(configuration: &str, settings: &SharedSettings) -> String {
+pub(crate) fn merge(configuration: &str, settings: &NodeSettings) -> String {
     let mut lines: Vec<String> =
         configuration.lines().filter(|line| !sets_shared_setting(line)).map(str::to_owned).collect();
     // JSON supplies the quotes and escapes for the TOML string.
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn only_a_non_default_engine_is_written() {
-        let merged = |engine| merge(HOST, &with_engine(&SharedSettings::new(), engine));
+        let merged = |engine| merge(HOST, &with_engine(&NodeSettings::new(), engine));
         assert_eq!(merged(StorageEngine::Sled), HOST);
         assert_eq!(merged(StorageEngine::Fjall), format!("{HOST}storage-engine = \"fjall\"\n"));
     }
@@ -111,7 +111,7 @@ mod tests {
         let merged = merge(HOST, &settings);
         assert_eq!(merged, format!("{HOST}cache-size = \"1GiB\"\nmax-connections = \"100\"\n"));
         assert_eq!(merge(&merged, &settings), merged);
-        assert_eq!(merge(&merged, &SharedSettings::new()), HOST);
+        assert_eq!(merge(&merged, &NodeSettings::new()), HOST);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::process::Command;
 use sha2::{Digest, Sha256};
 
 use super::change::RollChange;
-use crate::local::control::launch::KVNODE_BINARY;
+use crate::nodes::daemon::KVNODE_BINARY;
 use crate::state::{self, ClusterDir};
 use crate::tools::embedded;
 

@@ -6,7 +6,8 @@ use infra::topology::NodeName;
 use serde::Serialize;
 
 use super::gate::RollGate;
-use super::reason::{UnsafeReason, format_nodes};
+use super::reason::UnsafeReason;
+use crate::nodes::names::format_nodes;
 
 /// A progress event of a roll.
 #[derive(Debug, Clone, PartialEq, Serialize)]

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::driver::LeaseRefused;
+use crate::nodes::action::LeaseRefused;
 
 /// The holder's view of the lease.
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ use std::time::Duration;
 use infra::topology::NodeName;
 
 use super::change::PatchState;
-use super::driver::{ActionError, LeaseRefused, RollAction};
+use super::driver::RollAction;
 use super::event::{RollEvent, RollEventKind, RollOutcome};
 use super::gate::RollGate;
 use super::journal::{BatchStage, RestartBatch, RollJournal};
@@ -22,6 +22,7 @@ use super::latency::RequestCounterSnapshot;
 use super::lease_tracker::LeaseTracker;
 use super::limits::RollLimits;
 use super::safety;
+use crate::nodes::action::{ActionError, LeaseRefused};
 use crate::nodes::observation::ClusterObservation;
 
 /// The caller's next step.

@@ -24,6 +24,7 @@ pub(crate) mod reason;
 pub(crate) mod releases;
 pub(crate) mod runner;
 pub(crate) mod safety;
+pub(crate) mod saved_identity;
 pub(crate) mod settings;
 #[cfg(test)]
 mod simulation;

@@ -5,6 +5,8 @@
 use std::time::Duration;
 
 use infra::topology::NodeName;
+
+use crate::nodes::names::format_nodes;
 use serde::Serialize;
 
 /// A condition that blocks a roll.
@@ -152,17 +154,6 @@ const fn plural_suffix(count: u64) -> &'static str {
 
 const fn skew_direction(millis: i64) -> &'static str {
     if millis < 0 { "behind those" } else { "ahead" }
-}
-
-/// Formats a list of nodes: `a1`, `a1 and b1`, `a1, b1 and 3 more`.
-pub(crate) fn format_nodes(nodes: &[NodeName]) -> String {
-    match nodes {
-        [] => "nobody".to_owned(),
-        [one] => one.to_string(),
-        [one, two] => format!("{one} and {two}"),
-        [one, two, three] => format!("{one}, {two} and {three}"),
-        [one, two, rest @ ..] => format!("{one}, {two} and {} more", rest.len()),
-    }
 }
 
 fn holders_phrase(at: &[NodeName]) -> String {

@@ -8,10 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use infra::topology::NodeName;
 use serde::Serialize;
 
-use super::reason::format_nodes;
-
-/// The values of the kvnode settings that all nodes may share, by name.
-pub(crate) type NodeSettings = BTreeMap<String, String>;
+use crate::nodes::names::format_nodes;
+use crate::nodes::shared_settings::NodeSettings;
 
 /// Each node's settings, or the reason why they could not be read.
 pub(crate) type ObservedSettings = BTreeMap<NodeName, Result<LoadedSettings, String>>;

@@ -42,3 +42,10 @@ pub(crate) fn list_clusters(state_dir: &Path) -> Result<Vec<ClusterName>, Error>
 pub(crate) fn specification_file(dir: &ClusterDir) -> PathBuf {
     dir.root().join("cluster.yaml")
 }
+
+/// Returns the path of the target specification, which exists while hosts are being removed. The saved specification
+/// still lists those hosts until they are gone.
+#[must_use]
+pub(crate) fn target_spec_file(dir: &ClusterDir) -> PathBuf {
+    dir.root().join("next.yaml")
+}

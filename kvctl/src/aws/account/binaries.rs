@@ -14,7 +14,7 @@ use super::daemon_record::{DaemonRecord, load, recorded_digest, recorded_kvctl_d
 use super::failure::{self, CommandStage};
 use crate::aws::target::AwsTarget;
 use crate::error::CommandError;
-use crate::local::control::launch;
+use crate::nodes::daemon;
 use crate::session::Session;
 use crate::state;
 use crate::tools::binary_check;
@@ -226,7 +226,7 @@ fn find_local_kvnode(
     let kvctl_dir = std::env::current_exe().ok().and_then(|kvctl| kvctl.parent().map(Path::to_owned));
     let cross_binary = || find_cross_binary(&target.network, kvctl_dir.iter().chain(search_path));
     let preferred = named.map(Path::to_owned).or_else(cross_binary);
-    let binary = launch::find_binary(preferred.as_deref(), search_path)?;
+    let binary = daemon::find_binary(preferred.as_deref(), search_path)?;
     let digest = digest::sha256(&binary)?;
     Ok((binary, digest))
 }

@@ -15,7 +15,7 @@ use crate::aws::nodes::sessions;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::ring::resize::{DesiredRing, NodeAccess, RING_CHANGE_TIMEOUT, ResizePlan, RingResizer};
-use crate::local::control::observe::NodeClients;
+use crate::nodes::clients::NodeClients;
 use crate::session::Session;
 
 fn desired_ring<'a>(target: &'a AwsTarget, clients: &'a NodeClients, leaving: &[NodeName]) -> DesiredRing<'a> {

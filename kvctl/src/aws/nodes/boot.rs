@@ -20,7 +20,7 @@ use crate::aws::account::failure::{self, DURING_UP};
 use crate::aws::control::instances::{self, InstanceList};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::roll::reason::format_nodes;
+use crate::nodes::names::format_nodes;
 use crate::session::Session;
 use crate::ui::progress::ProgressTask;
 

@@ -24,7 +24,7 @@ use crate::aws::control::relay::{TunnelOpener, TunnelRelay};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::request::ClusterRequest;
-use crate::local::control::observe::{NodeClients, read_credentials};
+use crate::nodes::clients::{NodeClients, read_credentials};
 use crate::session::{Session, loopback_mapping};
 use crate::state::ClusterDir;
 use crate::state::secrets::ca_file;

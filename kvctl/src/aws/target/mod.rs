@@ -17,11 +17,11 @@ use self::state_dirs::{AwsClusterDir, AwsClusterDirs};
 pub(crate) use self::state_dirs::{read_network, saved_spec_file};
 use crate::context::{AwsLocation, Contexts};
 use crate::error::CommandError;
-use crate::hosts::control::inventory::{AnsibleInventory, InventoryCluster};
 use crate::lifecycle::layout::invalid_spec_error;
 use crate::lifecycle::request::ClusterRequest;
+use crate::nodes::inventory::{AnsibleInventory, InventoryCluster};
 use crate::nodes::node_settings;
-use crate::roll::settings::NodeSettings;
+use crate::nodes::shared_settings::NodeSettings;
 use crate::session::Session;
 use crate::state::{ClusterDir, read_bounded};
 

@@ -18,7 +18,8 @@ use crate::cluster::dispatch::{ClusterHandle, CredentialChange, SyncedCluster, T
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::AffectedCredentials;
-use crate::local::control::observe::{self, NodeClients};
+use crate::nodes::clients::NodeClients;
+use crate::nodes::clients::read_credentials;
 use crate::session::Session;
 use crate::state::{ClusterDir, secrets};
 
@@ -143,7 +144,7 @@ fn clients_with_token(
     topology: &Topology,
     token: &Token,
 ) -> Result<Vec<(String, Client)>, CommandError> {
-    let (ca_pem, _) = observe::read_credentials(dir)?;
+    let (ca_pem, _) = read_credentials(dir)?;
 
     let client_with_new_token = |endpoint: &String| {
         let mut config =

@@ -11,9 +11,9 @@ use infra::hosts::Hosts;
 use infra::spec::{self, Specification};
 use serde::{Deserialize, Serialize};
 
-use crate::nodes::shared_settings::SharedSettings;
+use crate::nodes::shared_settings::NodeSettings;
 use crate::roll::change::ChangeSide;
-pub(crate) use crate::state::hosts::{cluster_dir, list_clusters, specification_file};
+pub(crate) use crate::state::hosts::{cluster_dir, list_clusters, specification_file, target_spec_file};
 use crate::state::{ClusterDir, Error, read_bounded};
 use crate::tools::digest::sha256;
 
@@ -32,23 +32,16 @@ pub(crate) struct HostsState {
     pub program: Option<String>,
     /// Settings that all nodes share, in addition to their per-node settings.
     #[serde(default)]
-    pub settings: SharedSettings,
+    pub settings: NodeSettings,
     /// The binary and settings from before the last roll that changed them, for rollback.
     #[serde(default)]
-    pub(crate) before: Option<(Option<String>, SharedSettings)>,
+    pub(crate) before: Option<(Option<String>, NodeSettings)>,
 }
 
 impl Default for HostsState {
     fn default() -> Self {
-        Self { version: VERSION, formed: false, program: None, settings: SharedSettings::new(), before: None }
+        Self { version: VERSION, formed: false, program: None, settings: NodeSettings::new(), before: None }
     }
-}
-
-/// Returns the path of the target specification, which exists while hosts are being removed. The saved specification
-/// still lists those hosts until they are gone.
-#[must_use]
-pub(crate) fn target_spec_file(dir: &ClusterDir) -> PathBuf {
-    dir.root().join("next.yaml")
 }
 
 /// Saves the target specification.
@@ -100,7 +93,7 @@ impl HostsState {
     }
 
     /// Applies or rolls back a roll's binary and settings. Returns whether anything changed.
-    pub(crate) fn change(&mut self, side: ChangeSide, binary: Option<&str>, settings: Option<&SharedSettings>) -> bool {
+    pub(crate) fn change(&mut self, side: ChangeSide, binary: Option<&str>, settings: Option<&NodeSettings>) -> bool {
         let is_applied = binary.is_none_or(|binary| self.program.as_deref() == Some(binary))
             && settings.is_none_or(|settings| self.settings == *settings);
         let has_change = binary.is_some() || settings.is_some();
@@ -183,7 +176,7 @@ mod tests {
     #[test]
     fn change_is_idempotent_and_can_be_rolled_back() {
         let mut state = HostsState { program: Some("old".to_owned()), ..HostsState::default() };
-        let settings = SharedSettings::from([("cache-size".to_owned(), "1GiB".to_owned())]);
+        let settings = NodeSettings::from([("cache-size".to_owned(), "1GiB".to_owned())]);
         assert!(!state.change(ChangeSide::New, None, None), "a plain restart changes nothing");
         assert!(state.change(ChangeSide::New, Some("new"), Some(&settings)));
         assert!(!state.change(ChangeSide::New, Some("new"), Some(&settings)), "the second node");

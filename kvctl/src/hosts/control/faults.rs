@@ -14,7 +14,7 @@ use infra::topology::NodeName;
 use super::roll::HostsRollDriver;
 use super::ssh::RemoteCommand;
 use crate::drill::fault::{DrillFault, FaultInjector};
-use crate::roll::driver::ActionError;
+use crate::nodes::action::ActionError;
 
 /// Timeout for injecting a fault: an ssh handshake and a few systemd calls.
 const INJECT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -17,17 +17,18 @@ use super::cluster_state::{HostsState, store_binary, stored_binary_path};
 use super::rollback::{HostRollbackRecord, HostStartConfig};
 use super::ssh::{self, Ssh};
 use super::{credentials, patch, service};
-use crate::local::control::observe::{ClientsError, NodeClients};
-use crate::local::control::rollback::CertificateAndKey;
 use crate::nodes::ClusterNodes;
+use crate::nodes::action::{ActionError, LeaseRefused, OperatorLease};
+use crate::nodes::clients::{ClientsError, NodeClients};
 use crate::nodes::lease_guard::LeaseGuard;
 use crate::nodes::node_settings::MAX_CONFIG_BYTES;
 use crate::nodes::observation::ClusterObservation;
-use crate::nodes::shared_settings::{self, SharedSettings};
+use crate::nodes::shared_settings::{self, NodeSettings};
 use crate::roll::artifacts;
 use crate::roll::change::{ChangeSide, HostPatch, PatchState, RollChange};
-use crate::roll::driver::{ActionError, ChangeCheck, LeaseRefused, OperatorLease, RollAction, RollDriver};
+use crate::roll::driver::{ChangeCheck, RollAction, RollDriver};
 use crate::roll::limits::RollLimits;
+use crate::roll::saved_identity::CertificateAndKey;
 use crate::roll::settings::ObservedSettings;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{self, ClusterDir, secrets};
@@ -62,7 +63,7 @@ pub(crate) struct HostsRollDriver {
     /// SHA-256 of the new binary, which is stored in the cluster's directory.
     binary_digest: Option<String>,
     /// The new shared settings.
-    settings: Option<SharedSettings>,
+    settings: Option<NodeSettings>,
     certificates: bool,
     /// The patch that replaces a plain restart.
     patch: Option<HostPatch>,
@@ -292,7 +293,7 @@ impl HostsRollDriver {
     }
 }
 
-fn read_settings(path: &std::path::Path) -> Result<SharedSettings, Error> {
+fn read_settings(path: &std::path::Path) -> Result<NodeSettings, Error> {
     let text = user_file::read(path, MAX_CONFIG_BYTES).map_err(|error| Error::Configuration(error.to_string()))?;
     shared_settings::parse(&path.to_string_lossy(), &text)
         .map_err(|errors| Error::Configuration(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")))

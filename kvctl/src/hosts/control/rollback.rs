@@ -6,7 +6,7 @@ use certificates::write_private;
 use infra::topology::NodeName;
 use serde::{Deserialize, Serialize};
 
-use crate::local::control::rollback::CertificateAndKey;
+use crate::roll::saved_identity::CertificateAndKey;
 use crate::state::{ClusterDir, Error, read_bounded};
 
 /// Maximum size of the record, which holds a configuration, a certificate and its key.

@@ -22,7 +22,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::health;
 use crate::lifecycle::unfinished::{Unfinished, UnfinishedReport};
-use crate::local::control::observe::{NodeClients, configured_endpoint};
+use crate::nodes::clients::{NodeClients, configured_endpoint};
 use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::state::certificate_plan::CertificatePlan;

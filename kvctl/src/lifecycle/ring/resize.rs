@@ -21,7 +21,7 @@ use super::receivers::{self, ReceiverObstacle};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::health;
-use crate::local::control::observe::NodeClients;
+use crate::nodes::clients::NodeClients;
 use crate::nodes::forecast::{ForecastOptions, predict_ring_change};
 use crate::roll::releases;
 use crate::session::Session;

@@ -4,11 +4,10 @@
 
 use super::repair_record::RepairRecord;
 use crate::error::CommandError;
-use crate::hosts::control::cluster_state;
 use crate::nodes::node_settings;
 use crate::roll::journal::RollJournal;
 use crate::roll::runner::journal_file;
-use crate::state::{ClusterDir, restore_note};
+use crate::state::{ClusterDir, hosts, restore_note};
 
 /// The id prefix of a roll in which `cluster up` replaces instances. Using the id keeps the journal readable by earlier
 /// releases.
@@ -56,7 +55,7 @@ impl Unfinished {
     pub(crate) fn load(dir: &ClusterDir) -> Self {
         let roll = journal_file::load(dir).transpose().map(|journal| journal.map(SavedRoll::of));
         let is_local_resize = dir.load().ok().flatten().is_some_and(|saved| saved.next.is_some());
-        let has_node_change = is_local_resize || cluster_state::target_spec_file(dir).exists();
+        let has_node_change = is_local_resize || hosts::target_spec_file(dir).exists();
         Self { roll, restore_command: restore_note::load(dir), has_node_change, ..Self::default() }
     }
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::admission::{Operation, admit};
 use super::markers::Unfinished;
 use crate::lifecycle::health::check::{CheckGrade, DoctorCheck};
-use crate::roll::reason::format_nodes;
+use crate::nodes::names::format_nodes;
 use crate::roll::runner::journal_file::UnfinishedRoll;
 use crate::session::Session;
 

@@ -11,12 +11,13 @@ use futures_util::future::join_all;
 use infra::topology::NodeName;
 use nix::sys::signal::Signal;
 
-use super::launch::{self, StartedNode};
+use super::launch;
 use super::resume_guard::ResumeGuard;
 use super::roll::LocalRollDriver;
 use crate::drill::fault::{DrillFault, FaultInjector};
+use crate::nodes::action::ActionError;
+use crate::nodes::daemon::StartedNode;
 use crate::nodes::process::{self, ProcessRecord};
-use crate::roll::driver::ActionError;
 
 impl LocalRollDriver {
     /// Marks each node as broken and signals it. Returns the signalled processes, or fails at the first stopped node.

@@ -1,10 +1,9 @@
-//! Finds the kvnode binary, builds its command line, and starts and stops it.
+//! Builds the command line of a local node, prepares its files, and stops it.
 //!
 //! Secrets are passed as file paths, never as arguments. A node is stopped with SIGTERM. SIGKILL follows only after the
 //! caller's grace period, and only for a process that is verified to be ours.
 
 use std::path::{Path, PathBuf};
-use std::process::Child;
 use std::time::{Duration, Instant};
 
 use infra::topology::{Topology, TopologyNode};
@@ -12,13 +11,11 @@ use kvnode_runtime::{clock, memory};
 use nix::sys::signal::Signal;
 
 use super::ports;
-use crate::nodes::node_settings;
 use crate::nodes::process::{self, ProcessRecord, ProcessStatus};
-use crate::roll::settings::NodeSettings;
+use crate::nodes::shared_settings::NodeSettings;
+use crate::nodes::{daemon, node_settings};
 use crate::state::{self, ClusterDir, secrets};
 
-/// The file name of the daemon's binary.
-pub(crate) const KVNODE_BINARY: &str = "kvnode";
 /// Poll interval while waiting for a process to exit.
 const POLL: Duration = Duration::from_millis(20);
 /// How long a killed process may take to exit. One that takes longer is blocked on a faulty device.
@@ -27,30 +24,12 @@ pub(crate) const KILL_GRACE: Duration = Duration::from_secs(5);
 const PORTS_GRACE: Duration = Duration::from_secs(10);
 /// Maximum number of `--join` seeds that the daemon accepts. It learns the other nodes through gossip.
 const MAX_SEEDS: usize = 32;
-/// How much of the log is shown when a daemon exits at startup.
-const TAIL_LINES: usize = 10;
-const TAIL_BYTES: u64 = 16 * 1024;
 
 /// A failure to start or stop a daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The binary was not found. Nothing was changed.
-    #[error("the kvnode binary was not found at {}", describe_search(tried))]
-    NoProgram {
-        /// The paths that were searched.
-        tried: Vec<PathBuf>,
-    },
-    #[error("cannot start {node}")]
-    Spawn { node: String, source: std::io::Error },
-    /// The daemon exited right after it started.
-    #[error("{node} exited right after its start ({status}); the end of {}:\n{tail}", log.display())]
-    Ended {
-        node: String,
-        status: String,
-        log: PathBuf,
-        /// The log's last lines.
-        tail: String,
-    },
+    #[error(transparent)]
+    Start(#[from] daemon::Error),
     /// The cluster's directory cannot be used.
     #[error(transparent)]
     State(#[from] state::Error),
@@ -63,27 +42,6 @@ pub enum Error {
     /// The node has stopped for a restart, but its ports are still in use.
     #[error("{}", conflicts.join("\n"))]
     PortsTaken { conflicts: Vec<String> },
-}
-
-/// Describes the searched paths: the first, which is the most likely one, and `PATH` for the rest.
-fn describe_search(tried: &[PathBuf]) -> String {
-    let first = tried.first().map(|path| path.display().to_string()).unwrap_or_default();
-    if tried.len() > 1 { format!("{first}, nor in PATH") } else { first }
-}
-
-/// Finds the kvnode binary: at `named` if given, otherwise next to kvctl or in the search path.
-///
-/// # Errors
-/// The binary was not found.
-pub(crate) fn find_binary(named: Option<&Path>, search_path: &[PathBuf]) -> Result<PathBuf, Error> {
-    let tried: Vec<PathBuf> = match named {
-        Some(named) => vec![std::path::absolute(named).unwrap_or_else(|_| named.to_owned())],
-        None => {
-            let beside = std::env::current_exe().ok().map(|binary| binary.with_file_name(KVNODE_BINARY));
-            beside.into_iter().chain(search_path.iter().map(|dir| dir.join(KVNODE_BINARY))).collect()
-        }
-    };
-    tried.iter().find(|path| path.is_file()).cloned().ok_or(Error::NoProgram { tried })
 }
 
 /// The resources that local nodes share.
@@ -172,12 +130,6 @@ fn select_seeds<'a>(topology: &'a Topology, node: &TopologyNode) -> Vec<&'a Topo
     (0..MAX_SEEDS).map(|seed| others[seed * others.len() / MAX_SEEDS]).collect()
 }
 
-/// The value of an option on a daemon's command line.
-#[must_use]
-pub(crate) fn flag_value<'a>(arguments: &'a [String], option: &str) -> Option<&'a str> {
-    arguments.chunks(2).find(|pair| pair[0] == option).and_then(|pair| pair.get(1)).map(String::as_str)
-}
-
 /// Describes the differences between a node's actual and desired command line.
 #[must_use]
 pub(crate) fn describe_argument_drift(started: &[String], desired: &[String]) -> Vec<String> {
@@ -193,16 +145,6 @@ fn compared_flag_pairs(arguments: &[String]) -> Vec<&[String]> {
     arguments.chunks(2).filter(|pair| !FLAGS_IGNORED_FOR_DRIFT.contains(&pair[0].as_str())).collect()
 }
 
-/// A daemon that was just started.
-#[derive(Debug)]
-pub(crate) struct StartedNode {
-    node: String,
-    child: Child,
-    log: PathBuf,
-    /// The log's length at startup. Earlier output belongs to previous processes.
-    log_start: u64,
-}
-
 /// Creates a node's directories and log. Call it for all nodes before starting any.
 ///
 /// # Errors
@@ -215,81 +157,6 @@ pub(crate) fn prepare_node_files(node: &TopologyNode, dir: &ClusterDir) -> Resul
         Ok(_) => Ok(()),
         Err(source) => Err(state::Error::Io { action: "open", path, source }.into()),
     }
-}
-
-impl StartedNode {
-    /// Starts a prepared node and saves its process record.
-    ///
-    /// # Errors
-    /// The node did not start, or its record was not saved. In the latter case the next `cluster up` adopts the
-    /// process.
-    pub(crate) fn start(
-        binary: &Path,
-        node: &TopologyNode,
-        dir: &ClusterDir,
-        arguments: Vec<String>,
-    ) -> Result<Self, Error> {
-        let log = dir.log_file(&node.name);
-        let log_start = std::fs::metadata(&log).map_or(0, |metadata| metadata.len());
-        let spawned = process::spawn(binary, &arguments, dir.root(), &log);
-        let child = spawned.map_err(|source| Error::Spawn { node: node.name.to_string(), source })?;
-        let mut started = Self { node: node.name.to_string(), child, log, log_start };
-        started.check()?;
-
-        // A child that has exited since then gets no record. The caller's next `check` reports its exit.
-        if let Some(record) = ProcessRecord::of_running(started.child.id()) {
-            // The child begins as a copy of kvctl that then executes the daemon. `/proc` may still show kvctl's command
-            // line, so the daemon's is recorded instead.
-            let record = ProcessRecord { program: binary.to_owned(), arguments, ..record };
-            record.save(&dir.process_file(&node.name))?;
-        }
-        Ok(started)
-    }
-
-    /// Checks that the daemon is still running.
-    ///
-    /// # Errors
-    /// The daemon exited. The error holds the tail of its log.
-    pub(crate) fn check(&mut self) -> Result<(), Error> {
-        match self.child.try_wait() {
-            Ok(None) => Ok(()),
-            Ok(Some(status)) => {
-                let node = self.node.clone();
-                let log = self.log.clone();
-                Err(Error::Ended { node, status: status.to_string(), log, tail: self.indented_log_tail() })
-            }
-            Err(source) => Err(Error::Spawn { node: self.node.clone(), source }),
-        }
-    }
-
-    fn indented_log_tail(&self) -> String {
-        let lines = read_log_tail(&self.log, self.log_start);
-        lines.iter().map(|line| format!("  {line}")).collect::<Vec<_>>().join("\n")
-    }
-}
-
-/// Returns the last lines of a log after offset `start`. They only add detail to an error, so an unreadable log yields
-/// none.
-fn read_log_tail(log: &Path, start: u64) -> Vec<String> {
-    let bytes = read_tail_bytes(log, start).unwrap_or_default();
-    let text = String::from_utf8_lossy(&bytes);
-    let lines: Vec<&str> = text.lines().collect();
-    lines[lines.len().saturating_sub(TAIL_LINES)..].iter().map(|line| (*line).to_owned()).collect()
-}
-
-/// Reads at most the last `TAIL_BYTES` of what follows offset `start`.
-fn read_tail_bytes(log: &Path, start: u64) -> std::io::Result<Vec<u8>> {
-    use std::io::{Read, Seek, SeekFrom};
-    let mut file = std::fs::File::open(log)?;
-    let length = file.metadata().map_or(0, |metadata| metadata.len());
-    let was_rotated = length < start;
-    let start = if was_rotated { 0 } else { start };
-    let tail_start = length.saturating_sub(TAIL_BYTES).max(start);
-
-    let mut bytes = Vec::new();
-    file.seek(SeekFrom::Start(tail_start))?;
-    file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
-    Ok(bytes)
 }
 
 /// Sends SIGTERM and waits for the process to exit. Calls `waiting` on each poll.
@@ -457,11 +324,5 @@ mod tests {
             describe_argument_drift(&old, &new),
             ["desired --listen-api 127.0.1.1:9080", "has --listen-api 127.0.1.1:8080"]
         );
-    }
-
-    #[test]
-    fn missing_binary_error_names_the_path() {
-        let error = find_binary(Some(Path::new("/nowhere/kvnode")), &[]).expect_err("it is not there");
-        assert_eq!(error.to_string(), "the kvnode binary was not found at /nowhere/kvnode");
     }
 }

@@ -14,6 +14,6 @@ pub(crate) mod observe;
 pub(crate) mod ports;
 mod resume_guard;
 pub(crate) mod roll;
-pub(crate) mod rollback;
+mod rollback;
 pub(crate) mod sockets;
 pub(crate) mod unauthenticated;

@@ -12,16 +12,20 @@ use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 
-use super::launch::{self, StartedNode};
-use super::observe::{ClientsError, NodeClients, observe_settings};
-use super::rollback::{CertificateAndKey, LocalRollbackRecord};
+use super::launch;
+use super::observe::observe_settings;
+use super::rollback::LocalRollbackRecord;
 use crate::nodes::ClusterNodes;
+use crate::nodes::action::{ActionError, LeaseRefused, OperatorLease};
+use crate::nodes::clients::{ClientsError, NodeClients};
+use crate::nodes::daemon::{self, StartedNode};
 use crate::nodes::lease_guard::LeaseGuard;
 use crate::nodes::observation::{ClusterObservation, NodeObservation};
 use crate::nodes::process::{self, ProcessRecord, ProcessStatus};
 use crate::roll::artifacts;
 use crate::roll::change::{ChangeSide, RollChange};
-use crate::roll::driver::{ActionError, ChangeCheck, LeaseRefused, OperatorLease, RollAction, RollDriver};
+use crate::roll::driver::{ChangeCheck, RollAction, RollDriver};
+use crate::roll::saved_identity::CertificateAndKey;
 use crate::roll::settings::ObservedSettings;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{self, ClusterDir, LocalClusterState, NodeStartConfig, secrets};
@@ -298,8 +302,10 @@ impl LocalRollDriver {
     /// Starts a node and waits for its first response.
     async fn start(&self, node: &TopologyNode, launch: LaunchCommand) -> Result<(), ActionError> {
         let name = node.name.to_string();
-        let start_error = |error: launch::Error| ActionError::because(&format!("{name} does not start"), &error);
-        launch::prepare_node_files(node, &self.dir).map_err(start_error)?;
+        let failure = format!("{name} does not start");
+        launch::prepare_node_files(node, &self.dir).map_err(|error| ActionError::because(&failure, &error))?;
+
+        let start_error = |error: daemon::Error| ActionError::because(&failure, &error);
         let mut started =
             StartedNode::start(&launch.program, node, &self.dir, launch.arguments).map_err(start_error)?;
 

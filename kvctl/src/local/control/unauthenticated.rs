@@ -19,7 +19,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio_rustls::TlsConnector;
 
-use super::observe::NodeClients;
+use crate::nodes::clients::NodeClients;
 use crate::state::{ClusterDir, read_bounded, secrets};
 
 /// Timeout of each step of a probe. A response takes milliseconds on loopback.

@@ -11,9 +11,11 @@ use super::{LaunchSettings, LocalUpRun, RESTART_GRACE};
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::lifecycle::save_context;
-use crate::local::control::launch::{self, StartedNode};
-use crate::local::control::observe::{self, NodeClients};
+use crate::local::control::launch;
 use crate::nodes::bootstrap;
+use crate::nodes::clients;
+use crate::nodes::clients::NodeClients;
+use crate::nodes::daemon::StartedNode;
 
 impl LocalUpRun<'_> {
     /// Restarts `nodes` one at a time, beginning with those that do not serve.
@@ -33,7 +35,7 @@ impl LocalUpRun<'_> {
         let mut serving = Vec::new();
         for node in nodes {
             let client = clients.of(&node.name).expect("invariant: every node of the topology has a client");
-            if observe::probe_health(client).await == ProcessHealth::Ready {
+            if clients::probe_health(client).await == ProcessHealth::Ready {
                 serving.push(node);
             } else {
                 self.restart_one(node, settings, clients, started).await?;

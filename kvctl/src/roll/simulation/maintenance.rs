@@ -4,8 +4,8 @@
 
 use super::world::{FaultRates, SimRollCluster};
 use super::{KillPoint, SimOperator, journal, limits, scenario_rng, violations};
+use crate::nodes::action::OperatorLease;
 use crate::roll::change::{HostPatch, RollChange};
-use crate::roll::driver::OperatorLease;
 use crate::roll::event::RollOutcome;
 use crate::roll::machine::{RollGoal, RollMachine};
 use crate::roll::order::MaxUnavailable;

@@ -15,12 +15,13 @@ use durations::Durations;
 use world::{FaultRates, RollSimRng, SimRollCluster};
 
 use super::change::RollChange;
-use super::driver::{ActionError, OperatorLease, RollAction};
+use super::driver::RollAction;
 use super::event::RollOutcome;
 use super::journal::{JournalOptions, RollJournal};
 use super::limits::RollLimits;
 use super::machine::{RollDecision, RollMachine};
 use super::order::{MaxUnavailable, sort_by_zone};
+use crate::nodes::action::{ActionError, OperatorLease};
 
 /// Number of decisions after which a run counts as non-terminating.
 const MAX_DECISIONS: u32 = 5000;

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use infra::topology::{NodeName, ZoneName};
 
+use crate::nodes::action::{ActionError, LeaseRefused, OperatorLease};
 use crate::nodes::observation::{
     ClockOffset, ClusterObservation, LatencyHistogram, NodeObservation, ObservedPeer, ObservedRing, RollNodeReport,
     TargetState,
 };
 use crate::roll::change::{ChangeSide, PatchState};
-use crate::roll::driver::{ActionError, LeaseRefused, OperatorLease, RollAction};
+use crate::roll::driver::RollAction;
 
 /// A seeded random number generator (splitmix64).
 #[derive(Debug, Clone)]
