@@ -8,7 +8,6 @@ use infra::resource::Kind;
 use kvnode_runtime::clock;
 
 use super::account::failure::{self, CommandStage};
-use super::account::markers::load_unfinished;
 use super::account::{daemon_record, volumes};
 use super::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
 use super::engine::sdk::down::SdkRemoval;
@@ -22,7 +21,8 @@ use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::DownOptions;
-use crate::lifecycle::unfinished::RepairRecord;
+use crate::lifecycle::unfinished::Unfinished;
+use crate::state::aws::RepairRecord;
 use crate::ui::{Stream, pluralize};
 
 /// Maximum number of removal plans per run. Later rounds delete resources that became visible in the meantime.
@@ -79,7 +79,7 @@ async fn take_down(
         // Once the instances are gone, no attachment shows which volumes are the nodes' own.
         transaction.lock().await?;
         // A record that cannot be read may still be the only place that has the ids of detached volumes.
-        if load_unfinished(&target.dir).unreadable_record.is_none() {
+        if Unfinished::load(&target.dir).is_record_readable() {
             volumes::record_observed(target, &removal.observed)?;
             // The first deletion publishes this. A scheduled repair would otherwise undo a `down` that stops halfway.
             daemon_record::record_repairs(target, RepairRecord { is_down: true, ..RepairRecord::default() })?;

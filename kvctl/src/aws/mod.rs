@@ -2,7 +2,7 @@
 //!
 //! Each module imports only those before it: `account`, `state`, `nodes`, `resources`, `change`, `observation`,
 //! `safeguards`, `engine`, `status`, `verify`, and then the commands. Planning is in `infra`. An item that is exported
-//! here needs a counterpart in `without_aws.rs`.
+//! here needs a counterpart in `without_sdk.rs`.
 
 mod account;
 mod change;
@@ -25,7 +25,6 @@ mod verify;
 
 pub(crate) use account::connection::resolve;
 pub(crate) use account::daemon_record::recorded_settings;
-pub(crate) use account::markers::load_unfinished;
 pub(crate) use account::placement::suggest_network;
 pub(crate) use command::{adopt, assess, down, plan, recorded_network, status, terraform_step as terraform, up};
 pub(crate) use engine::terraform::preview::plan as terraform_preview;

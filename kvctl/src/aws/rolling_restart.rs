@@ -139,7 +139,7 @@ async fn roll(
 
     // The instances are cleaned up after a failure too. The change's files stay while the roll can be resumed.
     driver.leave().await;
-    if !options.dry_run && Unfinished::load(&dir).roll.is_none() {
+    if !options.dry_run && matches!(Unfinished::load(&dir).roll(), Ok(None)) {
         let files_in_use = BTreeSet::new();
         artifacts::remove_unused(&dir, &files_in_use);
     }

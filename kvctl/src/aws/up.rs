@@ -14,7 +14,6 @@ use kvnode_runtime::clock;
 
 use super::account::connection::AwsConnection;
 use super::account::failure::{CommandStage, DURING_UP};
-use super::account::markers::load_unfinished;
 use super::account::{daemon_record, volumes};
 use super::change::StagesOutcome;
 use super::engine::interface::{Engine, UpSummary};
@@ -33,7 +32,8 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
 use crate::lifecycle::save_context;
-use crate::lifecycle::unfinished::RepairRecord;
+use crate::lifecycle::unfinished::Unfinished;
+use crate::state::aws::RepairRecord;
 
 pub(super) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &UpOptions) -> Result<Exit, CommandError> {
     save_context::check_writable(command.session, &command.target.state_entry.label)?;
@@ -166,7 +166,7 @@ async fn warn_of_cost_if_half_built<T>(
     connected: &AwsConnection,
     result: Result<T, CommandError>,
 ) -> Result<T, CommandError> {
-    if result.is_err() && load_unfinished(&command.target.dir).is_first_start {
+    if result.is_err() && Unfinished::load(&command.target.dir).is_first_start() {
         return warn_of_cost_on_failure(command, connected, result).await;
     }
     result

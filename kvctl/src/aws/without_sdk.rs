@@ -24,7 +24,6 @@ use crate::lifecycle::options::{
     AdoptOptions, AffectedCredentials, ApiAccess, DownOptions, PlanOptions, ShareOptions, TerraformOptions, UpOptions,
 };
 use crate::lifecycle::request::ClusterRequest;
-use crate::lifecycle::unfinished::Unfinished;
 use crate::nodes::credentials::NodeMetrics;
 use crate::roll::runner::RollOptions;
 use crate::session::Session;
@@ -63,10 +62,6 @@ pub(crate) async fn terraform(_: &Session, _: &ClusterRequest, _: &TerraformOpti
 
 pub(crate) async fn rolling_restart(_: &Session, _: &ClusterRequest, _: &RollOptions) -> Result<Exit, CommandError> {
     Err(unavailable())
-}
-
-pub(crate) fn load_unfinished(dir: &ClusterDir) -> Unfinished {
-    Unfinished::load(dir)
 }
 
 pub(crate) fn recorded_settings(_: &AwsTarget) -> Result<RecordedSettings, CommandError> {

@@ -344,12 +344,13 @@ impl LocalUpRun<'_> {
     /// Call this before the layout is saved, which makes the new nodes look like existing ones.
     fn add_new_nodes_to_roll(&self) -> Result<(), CommandError> {
         let LocalTarget { dir, topology, saved, .. } = self.target;
-        let Some(Ok(roll)) = Unfinished::load(dir).roll else { return Ok(()) };
+        let unfinished = Unfinished::load(dir);
+        let Some(roll) = unfinished.saved_roll() else { return Ok(()) };
         let Some(Ok(before)) = saved.as_ref().map(|saved| Topology::parse(saved.draft.clone())) else { return Ok(()) };
 
         let names = topology.nodes().iter().map(|node| node.name.clone());
         let (existing, added): (Vec<_>, Vec<_>) = names.partition(|name| before.node(name).is_some());
-        journal_file::extend(dir, roll.journal, &existing, &added)
+        journal_file::extend(dir, roll.journal.clone(), &existing, &added)
     }
 
     /// Changes a formed ring to the desired nodes and removes the others. All nodes must already respond.

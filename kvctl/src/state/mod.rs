@@ -4,9 +4,10 @@
 //! the owner may have access; other permissions are reported, not changed. The lock admits one kvctl at a time.
 //!
 //! `secrets` issues the certificates of a `certificate_plan`, `renewal` finds those that are due, and `rotation`
-//! replaces the CA and the keyring. `hosts` finds the directories of clusters on hosts, and `backup_note` remembers
+//! replaces the CA and the keyring. `hosts` and `aws` name the files of those providers, and `backup_note` remembers
 //! where the last backup is.
 
+pub(crate) mod aws;
 pub(crate) mod backup_note;
 pub(crate) mod certificate_plan;
 mod command_error;

@@ -10,13 +10,14 @@ use infra::network::Network;
 use infra::provider::aws::{Aws, describe_image};
 use sha2::{Digest, Sha256};
 
-use super::daemon_record::{DaemonRecord, load, recorded_digest, recorded_kvctl_digest};
+use super::daemon_record::{load, recorded_digest, recorded_kvctl_digest};
 use super::failure::{self, CommandStage};
 use crate::aws::target::AwsTarget;
 use crate::error::CommandError;
 use crate::nodes::daemon;
 use crate::session::Session;
 use crate::state;
+use crate::state::aws::DaemonRecord;
 use crate::tools::binary_check;
 use crate::tools::digest;
 use crate::tools::elf::{Architecture, Glibc};

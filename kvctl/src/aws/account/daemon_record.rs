@@ -1,9 +1,9 @@
 //! Records what new instances of a cluster get: the digests of the programs, and the added settings.
 //!
-//! The records are files in the cluster's directory, which `share` keeps in AWS. Only `up --kvnode`, a change of the CPU
+//! The records are files in the cluster's directory, which `state` keeps in AWS. Only `up --kvnode`, a change of the CPU
 //! architecture, and rolls that have reached every node change the programs. `binaries` finds their files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use certificates::write_private;
 use infra::desired::DesiredInputs;
@@ -11,52 +11,18 @@ use infra::network::{Network, NetworkSpec};
 use infra::topology::NodeName;
 use infra::user_data;
 use infra::user_data::scripts::JobDigests;
-use serde::{Deserialize, Serialize};
 
-use super::state_dir::{DAEMON_FILE, load_json, save_json};
+use super::state_dir::save_json;
 use crate::aws::target::{AwsTarget, MAX_SETTINGS_BYTES, NODE_SETTINGS_FILE};
 use crate::error::CommandError;
 use crate::lifecycle::node_settings::RecordedSettings;
-use crate::lifecycle::unfinished::RepairRecord;
 use crate::nodes::node_settings;
 use crate::nodes::shared_settings::NodeSettings;
 use crate::roll::change::RollChange;
 use crate::session::Session;
-use crate::state::{self, ClusterDir, read_bounded};
+use crate::state::aws::{DAEMON_FILE, DaemonRecord, RepairRecord, Rollout, load_json};
+use crate::state::{self, read_bounded};
 use crate::tools::digest;
-
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct DaemonRecord {
-    pub(super) sha256: Option<String>,
-    is_arm: bool,
-    /// The digest of the kvctl with which the nodes take backups.
-    pub(super) kvctl_sha256: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) prometheus_sha256: Option<String>,
-    binary_rollout: Rollout,
-    settings_rollout: Rollout,
-    /// Whether `up` has ever been given `node_settings`. Releases up to 0.6.0 may drop it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_declared_settings: bool,
-    /// Whether no daemon has started yet. It is in this file because 0.4.0 refuses a state with any further file.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_first_start: bool,
-    /// The id of each node's data volume, which is here for the same reason. Releases up to 0.6.0 may drop it.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) volumes: BTreeMap<String, String>,
-    #[serde(default, skip_serializing_if = "RepairRecord::is_empty")]
-    pub(super) repairs: RepairRecord,
-    /// The fields of a later release, which another operator may use.
-    #[serde(flatten)]
-    unknown: serde_json::Map<String, serde_json::Value>,
-}
-
-/// The nodes that have received the latest binary or settings, possibly in several rolls.
-#[derive(Default, Serialize, Deserialize)]
-struct Rollout {
-    sha256: String,
-    nodes: BTreeSet<NodeName>,
-}
 
 impl Rollout {
     /// Adds the nodes of a roll, and returns whether all nodes have the file now.
@@ -71,12 +37,6 @@ impl Rollout {
 
 pub(super) fn load(target: &AwsTarget) -> Result<DaemonRecord, CommandError> {
     Ok(load_json(&target.dir, DAEMON_FILE)?.unwrap_or_default())
-}
-
-/// Like [`load`], but returns `None` for a file that exists and cannot be read.
-pub(super) fn load_if_readable(dir: &ClusterDir) -> Option<DaemonRecord> {
-    let is_absent = !dir.root().join(DAEMON_FILE).exists();
-    load_json(dir, DAEMON_FILE).ok()?.or_else(|| is_absent.then(DaemonRecord::default))
 }
 
 pub(crate) fn record_first_start(target: &AwsTarget, is_first_start: bool) -> Result<(), CommandError> {

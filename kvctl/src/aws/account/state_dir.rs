@@ -1,7 +1,7 @@
 //! Records the account and region in a cluster's state directory, and copies in the secrets that kvctl 0.1 stored
 //! elsewhere.
 //!
-//! `network::state_dirs` chooses the directory.
+//! `target::state_dirs` chooses the directory.
 
 use std::error::Error;
 use std::fs;
@@ -9,23 +9,11 @@ use std::path::{Path, PathBuf};
 
 use certificates::write_private;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::aws::target::state_dirs::AwsClusterDir;
 use crate::context::AwsLocation;
 use crate::error::CommandError;
-use crate::state::{ClusterDir, read_bounded};
-
-/// Holds the origin of a node change that is not finished.
-pub(crate) const TRANSITION_FILE: &str = "transition.json";
-/// Lists the tokens and certificates that have not reached every node.
-pub(crate) const UNDELIVERED_FILE: &str = "undelivered";
-/// Exists until every instance has followed a change of `backups` or `alerts`.
-pub(crate) const JOBS_PENDING_FILE: &str = "jobs-pending";
-/// Names the cluster's kvnode binary.
-pub(crate) const DAEMON_FILE: &str = "daemon.json";
-/// Size limit in bytes of the files that [`load_json`] reads.
-const MAX_JSON_BYTES: u64 = 64 * 1024;
+use crate::state::ClusterDir;
 
 /// The CA key. It is copied last, so its presence proves that the copy is complete.
 const CA_KEY_FILE: &str = "ca-key.pem";
@@ -75,11 +63,6 @@ fn secrets_to_copy(legacy: &ClusterDir, own: &ClusterDir) -> Vec<(PathBuf, PathB
     // The CA key comes last, because it marks the copy as complete.
     certificates.sort_by_key(|(_, to)| to.ends_with(CA_KEY_FILE));
     keyring_and_tokens.into_iter().chain(certificates).collect()
-}
-
-/// Reads a small file of the cluster's directory. Returns `None` if it is missing or corrupt.
-pub(crate) fn load_json<T: DeserializeOwned>(dir: &ClusterDir, name: &str) -> Result<Option<T>, CommandError> {
-    Ok(read_bounded(&dir.root().join(name), MAX_JSON_BYTES)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }
 
 pub(crate) fn save_json(dir: &ClusterDir, name: &str, value: &impl Serialize) -> Result<(), CommandError> {

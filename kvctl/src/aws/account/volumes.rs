@@ -11,11 +11,12 @@ use infra::resource::{DesiredResource, Kind, ROLE_TAG, Spec};
 use infra::topology::NodeName;
 
 use super::daemon_record;
-use super::state_dir::{DAEMON_FILE, save_json};
+use super::state_dir::save_json;
 use crate::aws::target::AwsTarget;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+use crate::state::aws::DAEMON_FILE;
 
 /// Yields each node whose volume `plan` has identified, with the volume's id.
 fn identified(plan: &Plan) -> impl Iterator<Item = (&String, &String)> {

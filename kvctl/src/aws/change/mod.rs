@@ -28,6 +28,7 @@ use super::nodes::replace;
 use super::target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::unfinished::Unfinished;
 use crate::session::Session;
 use crate::state::{self, read_bounded};
 
@@ -36,7 +37,7 @@ pub(super) use self::preview::NodeChangePreview;
 pub(super) use self::repair::{latest_image, observe_nodes};
 
 /// Holds the [`TransitionState`] while a change is not finished.
-const FILE: &str = super::account::state_dir::TRANSITION_FILE;
+const FILE: &str = state::aws::TRANSITION_FILE;
 /// Size limit of [`FILE`] in bytes. It has one line per instance.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
@@ -214,7 +215,7 @@ impl<'a> NodeChange<'a> {
 
     /// Fails if `plan` would cause an outage, or if an obstacle prevents stages that the change needs.
     fn refuse_unsafe_plan(&self, plan: &Plan) -> Result<(), CommandError> {
-        let has_unfinished_change = transition_file(self.target).exists();
+        let has_unfinished_change = Unfinished::load(&self.target.dir).has_node_change();
         let needs_stages = self.changes_ring() || has_unfinished_change;
         let refusal = if let Some(outage) = self.outage(plan) {
             failure::from_outage(&outage)
@@ -278,7 +279,8 @@ impl<'a> NodeChange<'a> {
     /// The cluster's directory cannot be written.
     pub(super) fn begin(&self) -> Result<(), CommandError> {
         let origin = &self.transition.origin;
-        let needed = self.is_staged() || !origin.images.is_empty() || transition_file(self.target).exists();
+        let has_unfinished_change = Unfinished::load(&self.target.dir).has_node_change();
+        let needed = self.is_staged() || !origin.images.is_empty() || has_unfinished_change;
         if needed { save_transition(self.target, origin, &self.existing) } else { Ok(()) }
     }
 
@@ -292,12 +294,9 @@ impl<'a> NodeChange<'a> {
     }
 }
 
-/// Whether an earlier `up` has left the ring to change or instances to replace. A roll that was refused leaves
+/// Whether the unfinished change has left the ring to change or instances to replace. A roll that was refused leaves
 /// [`FILE`] without such work.
-pub(super) fn is_unfinished(target: &AwsTarget, observed: &ObservedCluster) -> Result<bool, CommandError> {
-    if !transition_file(target).exists() {
-        return Ok(false);
-    }
+pub(super) fn has_work_left(target: &AwsTarget, observed: &ObservedCluster) -> Result<bool, CommandError> {
     let transition = NodeTransition::between(&load_transition(target)?.origin, &target.network, observed);
     Ok(transition.origin.ring_unsettled || !transition.outdated.is_empty())
 }

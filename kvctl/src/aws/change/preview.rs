@@ -12,9 +12,9 @@ use serde::Serialize;
 
 use super::repair::DiscardedResources;
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
-use crate::aws::account::markers::load_unfinished;
 use crate::aws::nodes::maintenance::join_names as names;
 use crate::lifecycle::ring::resize::ResizePlan;
+use crate::lifecycle::unfinished::Unfinished;
 
 /// The preview of a node change.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -55,7 +55,7 @@ impl NodeChangePreview {
         let cost_before = network_before.and_then(|network| monthly_cost(&network));
         let cost_after = monthly_cost(&target.network);
         let (outdated_and_serving, _) = transition.serving_and_idle();
-        let has_served = !load_unfinished(&target.dir).is_first_start;
+        let has_served = !Unfinished::load(&target.dir).is_first_start();
         let is_in_ring = |node: &&NodeName| has_served && !transition.origin.retired.contains(node.as_str());
         Self {
             with_replicas: transition.leaving.iter().filter(is_in_ring).cloned().collect(),

@@ -26,13 +26,14 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::closed_start;
 use crate::lifecycle::options::AffectedCredentials;
+use crate::lifecycle::unfinished::Unfinished;
 use crate::nodes::credentials::NodeMetrics;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{ClusterDir, read_bounded, renewal, secrets};
 
 /// The file that lists the undelivered items, one per line.
-const FILE: &str = crate::aws::account::state_dir::UNDELIVERED_FILE;
+const FILE: &str = crate::state::aws::UNDELIVERED_FILE;
 /// Size limit of [`FILE`] in bytes. It has one line per node.
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 /// The entry in [`FILE`] for the token list. A node's entry is its name prefixed with [`NODE_ENTRY_PREFIX`].
@@ -180,7 +181,7 @@ pub(crate) async fn renew_due(command: AwsCommand<'_>, connected: &AwsConnection
 /// # Errors
 /// See [`CredentialDelivery::deliver`].
 pub(crate) async fn resume_pending(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<(), CommandError> {
-    if PendingItems::load(&command.target.dir)?.entries.is_empty() {
+    if !Unfinished::load(&command.target.dir).has_undelivered_credentials() {
         return Ok(());
     }
     let nodes = deliver(command, connected).await?;

@@ -16,12 +16,13 @@ use infra::user_data::scripts;
 use super::prometheus;
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::failure::{self, DURING_UP};
-use crate::aws::account::state_dir::JOBS_PENDING_FILE;
 use crate::aws::control::instances::{InstanceError, InstanceList};
 use crate::aws::state::AwsCommand;
 use crate::aws::target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::unfinished::Unfinished;
+use crate::state::aws::JOBS_PENDING_FILE;
 use crate::tools::embedded;
 
 fn marker_file(target: &AwsTarget) -> PathBuf {
@@ -84,7 +85,7 @@ pub(crate) fn record_change(target: &AwsTarget, observed: &ObservedCluster) -> R
 pub(crate) async fn install(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<(), CommandError> {
     let AwsCommand { session, target, transaction } = command;
     let network = &target.network;
-    let has_switched_job = marker_file(target).exists();
+    let has_switched_job = Unfinished::load(&target.dir).has_pending_jobs();
     if !network.has_jobs() && !has_switched_job {
         return Ok(());
     }

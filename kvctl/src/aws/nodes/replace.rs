@@ -14,7 +14,7 @@ use crate::aws::account::connection::AwsTarget;
 use crate::aws::control::roll::AwsRollDriver;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::lifecycle::unfinished::{Admission, Operation, REPLACEMENT_ID_PREFIX, RollKind, Unfinished, admit};
+use crate::lifecycle::unfinished::{Admission, Operation, RollKind, Unfinished, admit};
 use crate::nodes::action::{ActionError, LeaseRefused, OperatorLease};
 use crate::nodes::observation::ClusterObservation;
 use crate::roll::change::RollChange;
@@ -36,7 +36,8 @@ const RESUME_HINT: &str = "to continue: kvctl cluster up";
 /// # Errors
 /// The journal cannot be read.
 pub(crate) fn nodes_in_progress(dir: &ClusterDir) -> Result<Option<Vec<NodeName>>, CommandError> {
-    let replacement = Unfinished::load(dir).roll.transpose()?.filter(|roll| roll.kind == RollKind::Replacement);
+    let unfinished = Unfinished::load(dir);
+    let replacement = unfinished.roll()?.filter(|roll| roll.kind == RollKind::Replacement);
     Ok(replacement.map(|roll| roll.journal.batch.iter().flat_map(RestartBatch::names).collect()))
 }
 
@@ -106,7 +107,7 @@ fn resume_or_start_journal(target: &AwsTarget) -> Result<RollJournal, CommandErr
         return Ok(journal.clone());
     }
 
-    let id = format!("{REPLACEMENT_ID_PREFIX}{}", journal_file::new_id()?);
+    let id = RollKind::replacement_id(&journal_file::new_id()?);
     let options = JournalOptions { start_stopped: true, ..JournalOptions::default() };
     let no_nodes_yet = Vec::new();
     Ok(RollJournal::new(id, journal_file::now_rfc3339(), RollChange::default(), options, no_nodes_yet))

@@ -16,9 +16,9 @@ use super::progress::pluralize_kind;
 use super::snapshots::LeftSnapshots;
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::failure::DURING_UP;
-use crate::aws::account::markers::load_unfinished;
 use crate::aws::account::volumes::describe_unproven;
 use crate::aws::state::{self, AwsCommand, Transaction};
+use crate::lifecycle::unfinished::Unfinished;
 
 /// How long an error may wait for the list of running resources.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
@@ -107,7 +107,7 @@ pub(crate) async fn warn_of_running_cost(command: AwsCommand<'_>, connected: &Aw
     let Some(mut text) = Box::pin(describe_running(target, connected)).await else { return };
 
     // `down` is suggested only for a cluster that is known never to have served.
-    if load_unfinished(&target.dir).is_first_start {
+    if Unfinished::load(&target.dir).is_first_start() {
         let unprotect = if target.network.is_protected() { "kvctl cluster unprotect, then " } else { "" };
         text.push_str(&format!("\n         to give up and remove them: {unprotect}kvctl cluster down"));
     }

@@ -10,10 +10,10 @@ use infra::resource::{Bucket, Kind};
 use super::backups;
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::daemon_record;
-use crate::aws::account::markers::load_unfinished;
 use crate::aws::state;
 use crate::error::CommandError;
 use crate::lifecycle::lost_data::LostData;
+use crate::lifecycle::unfinished::Unfinished;
 use crate::session::Session;
 
 pub(crate) const EVIDENCE: &str = "AWS has no usable data volume with the cluster's tags";
@@ -37,7 +37,7 @@ pub(crate) fn is_lost(target: &AwsTarget, observed: &ObservedCluster) -> Result<
     Ok(!has_data
         && observed.unseen.is_empty()
         && has_trace(target, observed)?
-        && !load_unfinished(&target.dir).is_first_start)
+        && !Unfinished::load(&target.dir).is_first_start())
 }
 
 /// Marks a new cluster until [`daemon_record::record_first_start`] ends that. Call this before the state is first published.

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::record::{ClusterConfig, StateFiles};
 use crate::aws::account::connection::RETIRED_FILE;
-use crate::aws::account::state_dir::{DAEMON_FILE, JOBS_PENDING_FILE, TRANSITION_FILE, UNDELIVERED_FILE};
 use crate::aws::target::NODE_SETTINGS_FILE;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
+use crate::state::aws::{DAEMON_FILE, JOBS_PENDING_FILE, TRANSITION_FILE, UNDELIVERED_FILE};
 use crate::state::{self, ClusterDir, read_bounded};
 use crate::tools::embedded;
 

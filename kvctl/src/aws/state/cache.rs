@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::bundle::FileSet;
 use super::record::ClusterConfig;
 use crate::aws::account::connection::{AwsTarget, resolve};
-use crate::aws::account::state_dir::{load_json, save_json};
+use crate::aws::account::state_dir::save_json;
 use crate::aws::target::{read_network, saved_spec_file};
 use crate::context::Contexts;
 use crate::error::CommandError;
@@ -21,6 +21,7 @@ use crate::lifecycle::layout::invalid_spec_error;
 use crate::lifecycle::request::ClusterRequest;
 use crate::lifecycle::save_context;
 use crate::session::Session;
+use crate::state::aws::load_json;
 use crate::state::{self, ClusterDir};
 
 const VERSIONS_FILE: &str = "synced.json";

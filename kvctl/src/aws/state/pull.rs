@@ -17,7 +17,7 @@ use super::record::{ClusterConfig, EncryptedSecrets, StateFiles, decrypt, digest
 use super::remote::RemoteState;
 use crate::aws::account::connection::{AwsTarget, resolve};
 use crate::aws::account::daemon_record;
-use crate::aws::account::state_dir::{self, UNDELIVERED_FILE, load_json, save_json};
+use crate::aws::account::state_dir::{self, save_json};
 use crate::aws::control::material;
 use crate::context::{AwsEngine, AwsLocation};
 use crate::error::CommandError;
@@ -25,6 +25,7 @@ use crate::exit_code::Exit;
 use crate::lifecycle::request::ClusterRequest;
 use crate::session::Session;
 use crate::state;
+use crate::state::aws::{UNDELIVERED_FILE, load_json};
 use crate::tools::embedded;
 
 /// How long a command that also works from the cache waits for AWS.

@@ -15,12 +15,13 @@ use super::cache::ParameterRevision;
 use super::record::{DataKey, LOCK_LIFETIME, StateLock, StateRecord, digest};
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::failure::{self, CommandStage};
-use crate::aws::account::state_dir::{load_json, save_json};
+use crate::aws::account::state_dir::save_json;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::platform;
 use crate::roll::runner::journal_file;
 use crate::session::Session;
+use crate::state::aws::load_json;
 use crate::tools::embedded;
 
 /// Holds a random number while this directory has the lock, so that the next command can follow a killed one at once.

@@ -14,7 +14,6 @@ use kvnode_runtime::clock;
 use super::service::{ServiceEstimate, ServiceLevel, is_absent};
 use crate::aws::account::connection::{AwsTarget, resolve};
 use crate::aws::account::failure::CommandStage;
-use crate::aws::account::markers::load_unfinished;
 use crate::aws::nodes::sessions::{self, ResponsiveNodes};
 use crate::aws::resources::observe;
 use crate::aws::safeguards::backups::{self, KeyPresence};
@@ -24,6 +23,7 @@ use crate::lifecycle::health::check::{CheckGrade, DataCheck, DoctorCheck};
 use crate::lifecycle::health::status::ClusterAssessment;
 use crate::lifecycle::health::{self, health_checks, token_expiry};
 use crate::lifecycle::request::ClusterRequest;
+use crate::lifecycle::unfinished::Unfinished;
 use crate::lifecycle::unfinished::{Operation, admit};
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
@@ -56,7 +56,7 @@ async fn assess_through(nodes: &ResponsiveNodes, target: &AwsTarget) -> Result<C
     };
 
     // `cluster up` is the remedy for an instance that does not run, and for any node during a replacement.
-    let unfinished = load_unfinished(&target.dir);
+    let unfinished = Unfinished::load(&target.dir);
     let mut down = Vec::new();
     if let Ok(survey) = &mut survey
         && admit(Operation::StartNode, &unfinished).is_ok()
@@ -94,17 +94,14 @@ pub(crate) async fn checks(session: &Session, name: &str, check_data: DataCheck)
         Err(error) => return vec![unknown_health(&error)],
     };
 
-    let mut unfinished = load_unfinished(&target.dir);
+    let unfinished = Unfinished::load(&target.dir);
     let node_checks = Box::pin(check_nodes(session, &target, check_data)).await;
     let (mut checks, health) = match node_checks {
         Ok(Some(from_nodes)) => from_nodes,
         // The cluster has no instance or its nodes cannot be asked, so the resources in AWS are graded instead.
         not_asked => match Box::pin(check_resources(session, &target, not_asked.err())).await {
             Ok(Some(check)) => (vec![check], None),
-            Ok(None) => {
-                unfinished.repairs.is_down = false;
-                return unfinished.doctor_checks();
-            }
+            Ok(None) => return unfinished.apart_from_down().doctor_checks(),
             Err(error) => return [vec![unknown_health(&error)], unfinished.doctor_checks()].concat(),
         },
     };

@@ -26,7 +26,7 @@ pub(super) fn advise(
         return vec!["to create the cluster: kvctl cluster up".to_owned()];
     }
 
-    let is_admitted = admit(Operation::StartNode, unfinished).is_ok() && !unfinished.is_first_start;
+    let is_admitted = admit(Operation::StartNode, unfinished).is_ok() && !unfinished.is_first_start();
     let can_start = |node: &NodeName| is_admitted && is_intact(node);
     let may_be_stopped: Vec<NodeName> = match nodes {
         None => plan.steps.iter().filter_map(target_node).collect(),

@@ -18,7 +18,6 @@ use super::service::{ServiceEstimate, ServiceLevel, existing_kinds, is_absent};
 use super::{health, next_steps};
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::failure::CommandStage;
-use crate::aws::account::markers::load_unfinished;
 use crate::aws::nodes::maintenance::{MaintenanceNotice, MaintenanceReport};
 use crate::aws::resources::observe::{self, ObservedPlan};
 use crate::aws::resources::overview::print_result;
@@ -29,6 +28,7 @@ use crate::exit_code::Exit;
 use crate::lifecycle::health::certificates;
 use crate::lifecycle::health::status::{self, ClusterAssessment, HealthDetails};
 use crate::lifecycle::health::verdict::StatusVerdict;
+use crate::lifecycle::unfinished::Unfinished;
 use crate::lifecycle::unfinished::UnfinishedReport;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
@@ -212,14 +212,14 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
     let maintenance = read_maintenance(target, &connected, observed).await;
 
     let mut status = status_of_resources(target, &rows, &observation, &maintenance)?;
-    let mut unfinished = load_unfinished(&target.dir);
+    let unfinished = Unfinished::load(&target.dir);
     let is_intact = |node: &NodeName| is_intact(observed, &maintenance, node);
-    if is_absent(observed) {
-        // The mark outlasts a complete `down`.
-        unfinished.repairs.is_down = false;
+    let unfinished = if is_absent(observed) {
+        unfinished.apart_from_down()
     } else {
         status.add_service(session, target, observed, is_intact).await;
-    }
+        unfinished
+    };
 
     let nodes = status.nodes.as_ref();
     let endpoint = find_endpoint(session, target, &connected, observed).await;

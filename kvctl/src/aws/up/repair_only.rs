@@ -16,7 +16,6 @@ use infra::topology::NodeName;
 use super::repair_report::RepairReport;
 use crate::aws::account::connection::AwsConnection;
 use crate::aws::account::failure::{self, CommandStage};
-use crate::aws::account::markers::load_unfinished;
 use crate::aws::account::{daemon_record, volumes};
 use crate::aws::change;
 use crate::aws::engine::terraform;
@@ -30,9 +29,10 @@ use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
-use crate::lifecycle::unfinished::{Operation, RepairRecord, Unfinished, admit};
+use crate::lifecycle::unfinished::{Operation, Unfinished, admit};
 use crate::roll::change::RollChange;
 use crate::roll::driver::{RollAction, RollDriver};
+use crate::state::aws::RepairRecord;
 
 const COMMAND: &str = "kvctl cluster up --repair-only";
 pub(super) const DURING_REPAIR: CommandStage = CommandStage::Changed(COMMAND);
@@ -48,15 +48,15 @@ pub(super) struct Repairer<'a> {
 pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &UpOptions) -> Result<Exit, CommandError> {
     let AwsCommand { session, target, .. } = command;
     let _lock = target.dir.lock()?;
-    // Only the resources show whether a recorded change of nodes has any work left.
-    let mut unfinished = Unfinished { has_node_change: false, ..load_unfinished(&target.dir) };
-    admit(Operation::Repair, &unfinished)?;
+    let unfinished = Unfinished::load(&target.dir);
+    admit(Operation::InspectForRepair, &unfinished)?;
 
     let connected = &AwsConnection { engine, ..target.connect_with_recorded_programs(session).await? };
     let repairer = Repairer { command, connected, options };
     let mut current = repairer.observe(CommandStage::Untouched).await?;
-    unfinished.has_node_change = change::is_unfinished(target, &current.observed)?;
-    admit(Operation::Repair, &unfinished)?;
+    if unfinished.has_node_change() && change::has_work_left(target, &current.observed)? {
+        admit(Operation::Repair, &unfinished)?;
+    }
 
     // A new instance cannot start with an expired certificate, so the renewal comes first.
     let mut repairs = repairer.decide(&current.observed, BTreeSet::new()).await?;
@@ -75,7 +75,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
         credentials::resume_pending(command, connected).await?;
     }
 
-    if options.replacements.refresh_image || unfinished.repairs.is_refreshing {
+    if options.replacements.refresh_image || unfinished.repairs().is_refreshing {
         Box::pin(repairer.refresh_image(&current, &mut report)).await?;
     }
 
@@ -110,7 +110,7 @@ impl Repairer<'_> {
         let facts = RepairFacts {
             retired: retired.map_err(|failure| failure::from_call(&failure, &target.network, DURING_REPAIR))?,
             outdated,
-            unfinished: load_unfinished(&target.dir).repairs.unfinished,
+            unfinished: Unfinished::load(&target.dir).repairs().unfinished.clone(),
             volumes: volumes::recorded(target)?,
         };
         Ok(NodeRepairs::decide(&self.connected.managed_resources(), observed, &facts))
@@ -139,7 +139,7 @@ impl Repairer<'_> {
     /// Applies `change` to the record, and publishes it under the lock if that makes a difference.
     pub(super) async fn update_record(&self, change: impl FnOnce(&mut RepairRecord)) -> Result<(), CommandError> {
         let AwsCommand { target, transaction, .. } = self.command;
-        let before = load_unfinished(&target.dir).repairs;
+        let before = Unfinished::load(&target.dir).repairs().clone();
         let mut record = before.clone();
         change(&mut record);
         if record == before {

@@ -4,11 +4,12 @@
 
 use futures_util::future::LocalBoxFuture;
 
-use super::inspect::{inspect, unfinished_in};
+use super::inspect::inspect;
 use super::target::Target;
 use crate::lifecycle::health::dashboard::{ClusterManager, ManagedState};
 use crate::lifecycle::health::status::ClusterAssessment;
 use crate::lifecycle::layout::Provider;
+use crate::lifecycle::unfinished::Unfinished;
 use crate::session::Session;
 use crate::{aws, hosts, local};
 
@@ -28,7 +29,7 @@ impl<'a> DashboardManager<'a> {
 impl ClusterManager for DashboardManager<'_> {
     fn state(&self) -> Option<ManagedState> {
         let cluster = inspect(self.session, self.target).ok()?;
-        let unfinished = unfinished_in(&cluster.dir, self.provider);
+        let unfinished = Unfinished::load(&cluster.dir);
         Some(ManagedState { dir: cluster.dir, specification: cluster.desired, unfinished })
     }
 

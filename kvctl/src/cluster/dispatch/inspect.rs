@@ -71,20 +71,14 @@ pub(super) fn require_admin_token(session: &Session, target: &Target) -> Result<
 
 /// Returns what this machine knows to be unfinished in a cluster. `None` if it cannot load the cluster.
 pub(super) fn load_unfinished(session: &Session, target: &Target) -> Option<Unfinished> {
-    let dir = inspect(session, target).ok()?.dir;
-    Some(unfinished_in(&dir, target.provider().ok()?))
-}
-
-pub(super) fn unfinished_in(dir: &ClusterDir, provider: Provider) -> Unfinished {
-    if provider == Provider::Aws { aws::load_unfinished(dir) } else { Unfinished::load(dir) }
+    Some(Unfinished::load(&inspect(session, target).ok()?.dir))
 }
 
 /// Warns of the unfinished work that a preview does not show.
 pub(crate) fn warn_of_unfinished(session: &Session, target: &Target) {
-    if let Some(mut unfinished) = load_unfinished(session, target) {
-        // This mark outlasts a complete `down`, and the preview shows which resources exist.
-        unfinished.repairs.is_down = false;
-        unfinished.warn(session);
+    if let Some(unfinished) = load_unfinished(session, target) {
+        // The preview itself shows which resources a `down` has left.
+        unfinished.apart_from_down().warn(session);
     }
 }
 

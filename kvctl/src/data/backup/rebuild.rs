@@ -17,6 +17,7 @@ use crate::data::bulk;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::{ApiAccess, UpOptions};
+use crate::lifecycle::unfinished::Unfinished;
 use crate::session::Session;
 use crate::state::{restore_note, secrets};
 use crate::ui::{OutputMode, pluralize};
@@ -87,7 +88,8 @@ pub(crate) async fn run_without_restore(
 ) -> Result<Exit, CommandError> {
     let exit = Box::pin(dispatch::up(session, target, up)).await?;
     let Ok(dir) = dispatch::cluster_dir(session, target) else { return Ok(exit) };
-    let command = restore_note::load(&dir);
+    let unfinished = Unfinished::load(&dir);
+    let command = unfinished.restore_command();
     let may_be_closed = command.is_some() || (up.start_empty && secrets::has_closed_start_mark(&dir));
     if !may_be_closed || up.dry_run || up.repair_only {
         return Ok(exit);

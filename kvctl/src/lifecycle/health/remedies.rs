@@ -18,9 +18,9 @@ impl ClusterAssessment {
         let is_admitted = admit(Operation::StartNode, &unfinished).is_ok();
         for condition in self.evaluation.health.iter_mut().flat_map(|health| &mut health.conditions) {
             if let Some(command) =
-                unfinished.restore_command.as_ref().filter(|_| condition.topic.as_deref() == Some(RESTORE_TOPIC))
+                unfinished.restore_command().filter(|_| condition.topic.as_deref() == Some(RESTORE_TOPIC))
             {
-                condition.advice.commands = vec![command.clone()];
+                condition.advice.commands = vec![command.to_owned()];
             }
 
             let is_away = matches!(condition.kind, ConditionKind::NodeDown | ConditionKind::NodeUnreachable);

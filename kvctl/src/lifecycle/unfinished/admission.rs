@@ -3,7 +3,8 @@
 //! [`admit`] is pure, and its tests have the result for every combination of markers. Programs rely on those results, so
 //! none may become a refusal. `down` is no operation here, because it is never refused.
 
-use super::markers::{RollKind, SavedRoll, Unfinished};
+use super::markers::{SavedRoll, Unfinished};
+use super::roll_kind::RollKind;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::roll::journal::RollJournal;
@@ -17,6 +18,8 @@ pub(crate) enum Operation {
     ResumeSettings,
     RollSettings,
     ReplaceInstances,
+    /// `up --repair-only` reads the resources. Only they show whether a change of nodes has any work left.
+    InspectForRepair,
     /// `up --repair-only`.
     Repair,
     Restart,
@@ -41,20 +44,20 @@ pub(crate) enum Admission<'a> {
 /// # Errors
 /// The operation must not run. The error names the commands that clear the way.
 pub(crate) fn admit(operation: Operation, unfinished: &Unfinished) -> Result<Admission<'_>, CommandError> {
-    use Operation::{Abandon, Preview, Repair, ReplaceInstances, Resume, ResumeSettings, StartNode};
+    use Operation::{Abandon, InspectForRepair, Preview, Repair, ReplaceInstances, Resume, ResumeSettings, StartNode};
     use RollKind::{Replacement, Restart, Settings};
 
     // A schedule must not undo a person's work, or finish it unasked.
-    if operation == Repair && unfinished.repairs.is_down {
+    let is_repair = matches!(operation, InspectForRepair | Repair);
+    if is_repair && unfinished.repairs.is_down {
         return Err(repair_refusal("`cluster down` has been run on this cluster"));
     }
-    if operation == Repair && (unfinished.is_first_start || unfinished.has_node_change) {
+    if (is_repair && unfinished.is_first_start) || (operation == Repair && unfinished.has_node_change) {
         return Err(repair_refusal("a `cluster up` of this cluster is unfinished"));
     }
 
-    let roll = match &unfinished.roll {
-        Some(Ok(roll)) => roll,
-        Some(Err(unreadable)) => return Err(unreadable.clone()),
+    let roll = match unfinished.roll()? {
+        Some(roll) => roll,
         None if matches!(operation, Resume | Abandon) => {
             return Err(CommandError::usage("there is no unfinished rolling restart")
                 .hint("to start one: kvctl rolling-restart"));
@@ -67,7 +70,7 @@ pub(crate) fn admit(operation: Operation, unfinished: &Unfinished) -> Result<Adm
             Ok(Admission::Resume(&roll.journal))
         }
         // A start takes nothing down, and a repair has marks of its own for a replacement.
-        (Preview | ResumeSettings, _) | (StartNode, Restart | Settings) | (Repair, Replacement) => {
+        (Preview | ResumeSettings, _) | (StartNode, Restart | Settings) | (InspectForRepair | Repair, Replacement) => {
             Ok(Admission::Proceed)
         }
         _ => Err(roll_refusal(roll)),

@@ -1,16 +1,17 @@
 //! The result of every operation for every combination of markers, as release 0.7.0 gives it.
 
 use super::*;
-use crate::lifecycle::unfinished::repair_record::RepairRecord;
 use crate::roll::change::RollChange;
 use crate::roll::journal::JournalOptions;
+use crate::state::aws::RepairRecord;
 
 /// The columns are: no roll, a restart, settings, a replacement, and a journal that cannot be read. A number is the exit
 /// code of a refusal.
-const ANSWERS: [(Operation, [&str; 5]); 10] = [
+const ANSWERS: [(Operation, [&str; 5]); 11] = [
     (Operation::ResumeSettings, ["proceed", "proceed", "resume", "proceed", "13"]),
     (Operation::RollSettings, ["proceed", "13", "13", "13", "13"]),
     (Operation::ReplaceInstances, ["proceed", "13", "13", "resume", "13"]),
+    (Operation::InspectForRepair, ["proceed", "13", "13", "proceed", "13"]),
     (Operation::Repair, ["proceed", "13", "13", "proceed", "13"]),
     (Operation::Restart, ["proceed", "13", "13", "13", "13"]),
     (Operation::Preview, ["proceed", "proceed", "proceed", "proceed", "13"]),
@@ -58,9 +59,13 @@ fn all_states() -> Vec<(usize, Unfinished)> {
 fn every_combination_of_markers_gets_the_released_answer() {
     for (column, unfinished) in all_states() {
         for (operation, answers) in ANSWERS {
-            let is_person_at_work =
-                unfinished.repairs.is_down || unfinished.has_node_change || unfinished.is_first_start;
-            let expected = if operation == Operation::Repair && is_person_at_work { "13" } else { answers[column] };
+            let is_off = unfinished.repairs.is_down || unfinished.is_first_start;
+            let is_person_at_work = match operation {
+                Operation::InspectForRepair => is_off,
+                Operation::Repair => is_off || unfinished.has_node_change,
+                _ => false,
+            };
+            let expected = if is_person_at_work { "13" } else { answers[column] };
 
             let answer = match admit(operation, &unfinished) {
                 Ok(Admission::Proceed) => "proceed".to_owned(),

@@ -1,36 +1,34 @@
-//! Reads the markers of unfinished work, and decodes the kind of a roll.
+//! Reads all markers of unfinished work from a cluster's directory.
 //!
-//! `aws::account::markers` adds those that only a cluster in AWS has.
+//! The loader does not ask for the provider, so no caller can miss a marker. Callers only read the value.
 
-use super::repair_record::RepairRecord;
+use super::roll_kind::RollKind;
 use crate::error::CommandError;
-use crate::nodes::node_settings;
 use crate::roll::journal::RollJournal;
 use crate::roll::runner::journal_file;
+use crate::state::aws::{
+    DAEMON_FILE, DaemonRecord, JOBS_PENDING_FILE, RepairRecord, TRANSITION_FILE, UNDELIVERED_FILE,
+};
 use crate::state::{ClusterDir, hosts, restore_note};
-
-/// The id prefix of a roll in which `cluster up` replaces instances. Using the id keeps the journal readable by earlier
-/// releases.
-pub(crate) const REPLACEMENT_ID_PREFIX: &str = "replace-";
 
 /// The markers of one cluster. Only a cluster in AWS has those after `has_node_change`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Unfinished {
     /// The roll whose journal is on this machine, or the reason why that cannot be read.
-    pub(crate) roll: Option<Result<SavedRoll, CommandError>>,
+    pub(super) roll: Option<Result<SavedRoll, CommandError>>,
     /// The command that finishes the last restore that this machine has begun. The ring shows whether it is unfinished.
-    pub(crate) restore_command: Option<String>,
+    pub(super) restore_command: Option<String>,
     /// Whether `up` has begun to change the nodes.
-    pub(crate) has_node_change: bool,
+    pub(super) has_node_change: bool,
     /// Whether the first `up` has yet to start a node.
-    pub(crate) is_first_start: bool,
-    pub(crate) repairs: RepairRecord,
+    pub(super) is_first_start: bool,
+    pub(super) repairs: RepairRecord,
     /// The file that holds the two markers above, if it cannot be read.
-    pub(crate) unreadable_record: Option<String>,
+    pub(super) unreadable_record: Option<String>,
     /// Whether some instance may lack a change of `backups`, `alerts` or `prometheus`.
-    pub(crate) has_pending_jobs: bool,
+    pub(super) has_pending_jobs: bool,
     /// Whether some node may lack a change of tokens or certificates.
-    pub(crate) has_undelivered_credentials: bool,
+    pub(super) has_undelivered_credentials: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -39,44 +37,75 @@ pub(crate) struct SavedRoll {
     pub(crate) journal: RollJournal,
 }
 
-/// The command that has begun a roll.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RollKind {
-    /// `rolling-restart`, with or without a change or a patch.
-    Restart,
-    /// `up`, for `node_settings`.
-    Settings,
-    /// `up` or a repair, for new instances.
-    Replacement,
-}
-
 impl Unfinished {
-    /// Reads the markers that need no support for AWS. It never fails, because a report must not.
+    /// Reads the markers. It never fails, because a report must not.
     pub(crate) fn load(dir: &ClusterDir) -> Self {
-        let roll = journal_file::load(dir).transpose().map(|journal| journal.map(SavedRoll::of));
+        let path = |name| dir.root().join(name);
+        let with_kind = |journal| SavedRoll { kind: RollKind::decode(&journal), journal };
         let is_local_resize = dir.load().ok().flatten().is_some_and(|saved| saved.next.is_some());
-        let has_node_change = is_local_resize || hosts::target_spec_file(dir).exists();
-        Self { roll, restore_command: restore_note::load(dir), has_node_change, ..Self::default() }
+
+        let record = DaemonRecord::load_if_readable(dir);
+        let unreadable_record = record.is_none().then(|| path(DAEMON_FILE).display().to_string());
+        let DaemonRecord { is_first_start, repairs, .. } = record.unwrap_or_default();
+
+        Self {
+            roll: journal_file::load(dir).transpose().map(|journal| journal.map(with_kind)),
+            restore_command: restore_note::load(dir),
+            has_node_change: is_local_resize || hosts::target_spec_file(dir).exists() || path(TRANSITION_FILE).exists(),
+            is_first_start,
+            repairs,
+            unreadable_record,
+            has_pending_jobs: path(JOBS_PENDING_FILE).exists(),
+            has_undelivered_credentials: path(UNDELIVERED_FILE).metadata().is_ok_and(|file| file.len() > 0),
+        }
+    }
+
+    /// Returns the value for a report that shows by itself how far a `down` has come. That mark outlasts a complete
+    /// `down`, to keep scheduled repairs off, so it alone does not prove that work is left.
+    pub(crate) fn apart_from_down(self) -> Self {
+        Self { repairs: RepairRecord { is_down: false, ..self.repairs }, ..self }
+    }
+
+    /// Returns the unfinished roll, or the reason why its journal cannot be read.
+    pub(crate) fn roll(&self) -> Result<Option<&SavedRoll>, CommandError> {
+        self.roll.as_ref().map(Result::as_ref).transpose().map_err(CommandError::clone)
     }
 
     /// Returns the unfinished roll, unless its journal cannot be read.
     pub(crate) fn saved_roll(&self) -> Option<&SavedRoll> {
         self.roll.as_ref()?.as_ref().ok()
     }
+
+    pub(crate) fn restore_command(&self) -> Option<&str> {
+        self.restore_command.as_deref()
+    }
+
+    pub(crate) const fn repairs(&self) -> &RepairRecord {
+        &self.repairs
+    }
+
+    pub(crate) const fn is_record_readable(&self) -> bool {
+        self.unreadable_record.is_none()
+    }
+
+    pub(crate) const fn has_node_change(&self) -> bool {
+        self.has_node_change
+    }
+
+    pub(crate) const fn is_first_start(&self) -> bool {
+        self.is_first_start
+    }
+
+    pub(crate) const fn has_pending_jobs(&self) -> bool {
+        self.has_pending_jobs
+    }
+
+    pub(crate) const fn has_undelivered_credentials(&self) -> bool {
+        self.has_undelivered_credentials
+    }
 }
 
 impl SavedRoll {
-    fn of(journal: RollJournal) -> Self {
-        let kind = if journal.id.starts_with(REPLACEMENT_ID_PREFIX) {
-            RollKind::Replacement
-        } else if journal.change.config.as_deref().is_some_and(node_settings::is_declared) {
-            RollKind::Settings
-        } else {
-            RollKind::Restart
-        };
-        Self { kind, journal }
-    }
-
     pub(super) fn resume_command(&self) -> &'static str {
         if self.kind == RollKind::Replacement { "kvctl cluster up" } else { "kvctl rolling-restart --resume" }
     }
@@ -86,3 +115,7 @@ impl SavedRoll {
         format!("{} of {} nodes are done", done.len(), done.len() + left.len())
     }
 }
+
+#[cfg(test)]
+#[path = "markers_tests.rs"]
+mod tests;

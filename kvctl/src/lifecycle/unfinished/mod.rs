@@ -7,14 +7,12 @@
 mod admission;
 mod markers;
 mod notices;
-mod repair_record;
+mod roll_kind;
 
 #[cfg(feature = "aws")]
 pub(crate) use self::admission::repair_refusal;
 pub(crate) use self::admission::{Admission, Operation, admit, admit_roll};
 pub(crate) use self::markers::Unfinished;
-#[cfg(feature = "aws")]
-pub(crate) use self::markers::{REPLACEMENT_ID_PREFIX, RollKind};
 pub(crate) use self::notices::UnfinishedReport;
 #[cfg(feature = "aws")]
-pub(crate) use self::repair_record::RepairRecord;
+pub(crate) use self::roll_kind::RollKind;
