@@ -120,11 +120,11 @@ impl Baseline {
     }
 }
 
-/// Returns whether the baseline covers `finding`, and adds the entries that it matches to `used_fingerprints`.
+/// Applies the baseline's entries to `finding`, and returns whether they accept all of it.
 ///
-/// A listed fingerprint is not enough, because the finding may have got worse. Its extent must be within the recorded
-/// one. For an exposure finding, the `grants`, which are the recorded sets of packets, must cover its packets too.
-fn match_finding(
+/// The finding is edited: the `grants`, which are the recorded sets of packets, remove what they cover from an exposure
+/// finding, and a finding that has got worse says so. The entries that match are added to `used_fingerprints`.
+fn apply_entries(
     finding: &mut Finding,
     baseline: &Baseline,
     grants: &BaselineGrants<'_>,
@@ -136,15 +136,9 @@ fn match_finding(
     }
 
     let matching = grants.matching(finding);
-    let entries = matching.iter().map(|(fingerprint, _)| *fingerprint).chain([finding.fingerprint.as_str()]);
-    let values: Lines = entries.filter_map(|entry| baseline.values.get(entry)).flatten().cloned().collect();
-    let packets = baseline.packets.get(&finding.fingerprint);
-
-    let lacks_packets = finding.traffic.is_some() && packets.is_none() && is_listed;
-    let excess = finding.extent.excess_over(packets.unwrap_or(&Lines::new()), &values);
-    if excess.is_some() || lacks_packets {
+    if let Some(worsening) = find_worsening(finding, baseline, matching.iter().map(|(fingerprint, _)| *fingerprint)) {
         if is_listed && finding.accepted.is_none() {
-            explain_refusal(finding, baseline, excess.as_deref());
+            explain_refusal(finding, baseline, &worsening);
         }
         return false;
     }
@@ -160,9 +154,25 @@ fn match_finding(
     is_known
 }
 
+/// Returns how `finding` exceeds the extent that its own entry and the `related_entries` record. A listed fingerprint
+/// alone is not enough, because the finding may have got worse under it.
+fn find_worsening<'a>(
+    finding: &'a Finding,
+    baseline: &Baseline,
+    related_entries: impl Iterator<Item = &'a str>,
+) -> Option<String> {
+    let entries = related_entries.chain([finding.fingerprint.as_str()]);
+    let values: Lines = entries.filter_map(|entry| baseline.values.get(entry)).flatten().cloned().collect();
+    let packets = baseline.packets.get(&finding.fingerprint);
+    let excess = finding.extent.excess_over(packets.unwrap_or(&Lines::new()), &values);
+
+    let is_listed = baseline.fingerprints.contains(&finding.fingerprint);
+    let lacks_packets = is_listed && finding.traffic.is_some() && packets.is_none();
+    excess.or_else(|| lacks_packets.then(|| "the baseline does not record its ports and sources".to_owned()))
+}
+
 /// Says in a finding why its entry in the baseline does not accept it.
-fn explain_refusal(finding: &mut Finding, baseline: &Baseline, excess: Option<&str>) {
-    let reason = excess.unwrap_or("the baseline does not record its ports and sources");
+fn explain_refusal(finding: &mut Finding, baseline: &Baseline, reason: &str) {
     let cause = if baseline.format < FORMAT { "an earlier kvctl wrote the baseline and recorded less; " } else { "" };
     finding.summary = format!("{}; {reason}", finding.summary);
     finding.fix = format!("{}; {cause}if this is intended, use --write-baseline again", finding.fix);
@@ -178,7 +188,7 @@ pub fn compare(report: VerifyReport, baseline: &Baseline) -> BaselineComparison 
 
     compared.report.include_suppressed();
     for finding in compared.report.findings.iter_mut().filter(|finding| finding.status == FindingStatus::Fail) {
-        let is_known = match_finding(finding, baseline, &grants, &mut used_fingerprints);
+        let is_known = apply_entries(finding, baseline, &grants, &mut used_fingerprints);
         let is_expired_waiver = finding.id == waive::EXPIRED.id;
         if is_known && finding.accepted.is_none() && !is_expired_waiver {
             let reason = format!("known since {}", baseline.taken);

@@ -134,7 +134,7 @@ impl Api {
 
     /// Deletes the keys one by one, each with its own deadline, so that every one keeps its lock delay.
     async fn delete_prefix(&self, client: &Client, prefix: &[u8]) -> Result<(), Failure> {
-        let keys = with_deadline(self.engine.stored_keys(client, prefix)).await?;
+        let keys = with_deadline(self.engine.keys_to_delete(client, prefix)).await?;
         let delete =
             |key: Vec<u8>| async move { self.write(client, &key, &Write::Delete { cas: None }).await.map(drop) };
         futures_util::stream::iter(keys).map(Ok).try_for_each_concurrent(CALLS_PER_REQUEST, delete).await

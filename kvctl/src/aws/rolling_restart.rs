@@ -16,13 +16,14 @@ use crate::exit_code::Exit;
 use crate::lifecycle::node_settings::{SettingsProvider, SettingsRollout};
 use crate::lifecycle::options::UpOptions;
 use crate::lifecycle::request::ClusterRequest;
-use crate::lifecycle::unfinished::{Unfinished, admit_roll};
+use crate::lifecycle::roll_setup::RollSetup;
+use crate::lifecycle::unfinished::Unfinished;
 use crate::nodes::node_settings;
 use crate::roll::artifacts;
 use crate::roll::change::RollChange;
 use crate::roll::driver::RollDriver;
 use crate::roll::journal::RollJournal;
-use crate::roll::runner::{Roll, RollOptions, RollPurpose, effective_change};
+use crate::roll::runner::{RollOptions, RollPurpose};
 use crate::roll::settings::ObservedSettings;
 use crate::session::Session;
 
@@ -115,14 +116,13 @@ async fn roll(
     transaction: Option<&Transaction>,
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
-    let dir = target.dir.clone();
-    let unfinished = Unfinished::load(&dir);
-    let journal = admit_roll(&dir, options, &unfinished)?;
+    let dir = &target.dir;
+    let setup = RollSetup::admit(dir, options, artifacts::store_remote_change)?;
     let restarts_nodes = !options.abandon && !options.dry_run;
 
-    let change = effective_change(&dir, options, journal.as_ref(), artifacts::store_remote_change)?;
+    let change = setup.change.clone();
     let driver = find_instances(session, target, &change).await?;
-    let rolled = rolled_nodes(target, options, journal.as_ref());
+    let rolled = rolled_nodes(target, options, setup.journal.as_ref());
 
     let changes_secrets = change.certificates && !options.abandon;
     match transaction {
@@ -130,8 +130,7 @@ async fn roll(
         Some(transaction) => transaction.lock().await?,
         None => {}
     }
-    let roll = Roll { session, options, dir: &dir, driver: &driver, unfinished_roll: unfinished.roll_report() };
-    let mut result = roll.run(journal, change.clone()).await;
+    let mut result = setup.run(session, &driver).await;
     // `up` rolls only the nodes that differ, and records the settings itself.
     if restarts_nodes && options.purpose == RollPurpose::RollingRestart && matches!(result, Ok(Exit::Ok)) {
         result = daemon_record::record_roll(session, target, &change, &rolled).map(|()| Exit::Ok);
@@ -139,9 +138,9 @@ async fn roll(
 
     // The instances are cleaned up after a failure too. The change's files stay while the roll can be resumed.
     driver.leave().await;
-    if !options.dry_run && matches!(Unfinished::load(&dir).roll(), Ok(None)) {
+    if !options.dry_run && matches!(Unfinished::load(dir).roll(), Ok(None)) {
         let files_in_use = BTreeSet::new();
-        artifacts::remove_unused(&dir, &files_in_use);
+        artifacts::remove_unused(dir, &files_in_use);
     }
     result
 }

@@ -15,12 +15,11 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::node_settings::{SettingsProvider, warn_of_ignored_settings};
 use crate::lifecycle::request::ClusterRequest;
-use crate::lifecycle::unfinished::{Unfinished, admit_roll};
-use crate::nodes::lease_guard::LeaseGuard;
+use crate::lifecycle::roll_setup::RollSetup;
 use crate::nodes::node_settings;
 use crate::roll::artifacts;
 use crate::roll::change::RollChange;
-use crate::roll::runner::{Roll, RollOptions, effective_change};
+use crate::roll::runner::RollOptions;
 use crate::roll::settings::ObservedSettings;
 use crate::session::Session;
 use crate::state::ClusterDir;
@@ -32,10 +31,8 @@ pub(crate) async fn rolling_restart(
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
     let target = resolve(session, request)?;
-    let dir = target.dir.clone();
-    let unfinished = Unfinished::load(&dir);
-    let journal = admit_roll(&dir, options, &unfinished)?;
-    let change = effective_change(&dir, options, journal.as_ref(), artifacts::store_change)?;
+    let setup = RollSetup::admit(&target.dir, options, artifacts::store_change)?;
+    let RollSetup { journal, change, .. } = &setup;
 
     // The binary of an unfinished roll was checked when that roll began.
     let is_new_roll = journal.is_none();
@@ -54,7 +51,7 @@ pub(crate) async fn rolling_restart(
     }
 
     if is_new_roll && !options.dry_run {
-        remove_files_of_earlier_rolls(&dir, &change);
+        remove_files_of_earlier_rolls(&target.dir, change);
     }
 
     access::open_tunnels(session, &target).await?;
@@ -63,10 +60,8 @@ pub(crate) async fn rolling_restart(
     let driver = build_driver(session, target, &uploaded)?
         .with_patch(options.effective_patch(journal.as_ref()))
         .with_step_timeout(options.effective_timeout(journal.as_ref()))
-        .with_lease_guard(LeaseGuard::new(options.purpose.is_part_of_up()));
-    Roll { session, options, dir: &dir, driver: &driver, unfinished_roll: unfinished.roll_report() }
-        .run(journal, change)
-        .await
+        .with_lease_guard(setup.lease_guard());
+    setup.run(session, &driver).await
 }
 
 /// Rolls out `node_settings` to the hosts that the cluster's directory records.

@@ -21,6 +21,7 @@ pub(crate) mod options;
 pub(crate) mod partitions;
 pub(crate) mod request;
 pub(crate) mod ring;
+pub(crate) mod roll_setup;
 pub(crate) mod save_context;
 pub(crate) mod spec_file;
 pub(crate) mod startup;

@@ -12,13 +12,12 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::node_settings::{SettingsProvider, warn_of_ignored_settings};
 use crate::lifecycle::request::ClusterRequest;
-use crate::lifecycle::unfinished::{Unfinished, admit_roll};
+use crate::lifecycle::roll_setup::RollSetup;
 use crate::nodes::daemon;
-use crate::nodes::lease_guard::LeaseGuard;
 use crate::nodes::process;
 use crate::roll::artifacts;
 use crate::roll::change::RollChange;
-use crate::roll::runner::{Roll, RollOptions, effective_change};
+use crate::roll::runner::RollOptions;
 use crate::roll::settings::ObservedSettings;
 use crate::session::Session;
 
@@ -29,20 +28,16 @@ pub(crate) async fn rolling_restart(
     options: &RollOptions,
 ) -> Result<Exit, CommandError> {
     let (dir, saved, topology) = load_existing(session, request)?;
-    let unfinished = Unfinished::load(&dir);
-    let journal = admit_roll(&dir, options, &unfinished)?;
-    let change = effective_change(&dir, options, journal.as_ref(), artifacts::store_change)?;
-    if let Some((config, node)) = change.config.as_deref().zip(topology.nodes().first()) {
+    let setup = RollSetup::admit(&dir, options, artifacts::store_change)?;
+    if let Some((config, node)) = setup.change.config.as_deref().zip(topology.nodes().first()) {
         let flags = launch::node_arguments(&topology, node, &dir, launch::MachineResources::observe(), Some(config));
         warn_of_ignored_settings(session, config, |name| process::flag_value(&flags, &format!("--{name}")).is_some());
     }
 
     let binary = daemon::find_binary(saved.program.as_deref(), &session.settings.search_path)?;
-    let driver = LocalRollDriver::new(dir.clone(), saved, topology, change.clone(), binary)?;
-    let driver = driver.with_lease_guard(LeaseGuard::new(options.purpose.is_part_of_up()));
-    Roll { session, options, dir: &dir, driver: &driver, unfinished_roll: unfinished.roll_report() }
-        .run(journal, change)
-        .await
+    let driver = LocalRollDriver::new(dir, saved, topology, setup.change.clone(), binary)?;
+    let driver = driver.with_lease_guard(setup.lease_guard());
+    setup.run(session, &driver).await
 }
 
 /// Rolls out `node_settings` to the processes that the cluster's directory records.

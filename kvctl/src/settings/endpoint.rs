@@ -165,12 +165,18 @@ pub(crate) struct ConnectionEnv {
     pub token_file: Option<PathBuf>,
 }
 
-/// Completes the connection options of a command that reads no token, so that an endpoint and a CA are enough.
-pub(crate) fn waive_token(global: &mut GlobalArgs, env: &ConnectionEnv) {
+/// The token file of a connection without a token. Every context names a file, and this one is always there and empty.
+const NO_TOKEN_FILE: &str = "/dev/null";
+
+/// Lets a command that sends no token of its own connect with only an endpoint and a CA.
+///
+/// A connection given by flags or variables is refused without a token file, so this supplies an empty one. A saved
+/// context already names its file, and is left alone.
+pub(crate) fn make_token_optional(global: &mut GlobalArgs, env: &ConnectionEnv) {
     let has_flags = !global.endpoint.is_empty() || global.ca_file.is_some();
     let has_variables = global.context.is_none() && (env.endpoint.is_some() || env.ca_file.is_some());
     if has_flags || has_variables {
-        global.token_file.get_or_insert_with(|| "/dev/null".into());
+        global.token_file.get_or_insert_with(|| NO_TOKEN_FILE.into());
     }
 }
 

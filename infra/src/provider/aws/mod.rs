@@ -43,8 +43,8 @@ pub use preflight::{
     ExistingReferences, PreflightReport, PreflightTopic, needs_preflight, preflight_existing, run_preflight,
 };
 pub use preflight::{
-    InternetUse, TypeOffer, free_addresses, preflight_boot_access, preflight_launches, preflight_public_access,
-    preflight_resources, preflight_services, read_offers,
+    InternetUse, TypeOffer, free_addresses, preflight_after_launches, preflight_boot_access, preflight_launches,
+    preflight_public_access, preflight_resources, preflight_services, read_offers,
 };
 pub use s3::objects::BucketClient;
 pub use s3::record::{RecordStore, StoredRecord};

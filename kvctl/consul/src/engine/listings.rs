@@ -61,8 +61,10 @@ impl<S: Store> Engine<S> {
         Ok(Snapshot { keys: listing.keys, index: own.index, is_overtaken: own.is_overtaken, ..Snapshot::default() })
     }
 
-    /// Returns the stored keys under a prefix, including those that an ended session hides.
-    pub(crate) async fn stored_keys(&self, store: &S, prefix: &[u8]) -> Result<BTreeSet<Vec<u8>>, Failure> {
+    /// Returns the keys that a recursive delete must remove, including those that an ended session hides.
+    ///
+    /// Without any key, no delete follows that the store could refuse, so this refuses a token that may not write.
+    pub(crate) async fn keys_to_delete(&self, store: &S, prefix: &[u8]) -> Result<BTreeSet<Vec<u8>>, Failure> {
         let _slot = self.listing_slots.acquire().await;
         let detail = Detail::Names { separator: String::new() };
         self.settle(store, &super::Subject::Prefix { prefix: prefix.to_vec(), detail: detail.clone() }).await?;
@@ -70,8 +72,9 @@ impl<S: Store> Engine<S> {
         let Listing { keys, claimed, .. } = self.first_pass(store, prefix, &detail).await?;
         let keys: BTreeSet<_> = keys.into_iter().map(|key| key.key).chain(claimed.into_keys()).collect();
         if keys.is_empty() {
-            let any_key = if prefix.is_empty() { b"-" } else { prefix };
-            self.check_may_write(store, any_key).await?;
+            // The check changes nothing, so any key under the prefix will do. An empty prefix is not a valid key.
+            let key_under_prefix = if prefix.is_empty() { b"-" } else { prefix };
+            self.check_may_write(store, key_under_prefix).await?;
         }
         Ok(keys)
     }

@@ -43,7 +43,7 @@ fn a_read_only_token_is_refused_even_where_a_write_would_change_nothing() {
     }
     assert!(is_denied(&run(proxy.engine.renew_session(&reader, live))));
     assert!(is_denied(&run(proxy.engine.create_session(&reader, SessionId::UNKNOWN, settings(Release, 0)))));
-    assert!(is_denied(&run(proxy.engine.stored_keys(&reader, b"empty/"))));
+    assert!(is_denied(&run(proxy.engine.keys_to_delete(&reader, b"empty/"))));
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn sessions_are_not_keys() {
     assert!(is_denied(&proxy.get(&key)));
     assert!(all_writes(id).iter().all(|write| is_denied(&proxy.write(&key, write))));
     assert_eq!(run(proxy.engine.read(&store, &prefix(""))).unwrap().keys.len(), 1);
-    assert_eq!(run(proxy.engine.stored_keys(&store, b"app/")), Ok([b"app/lock".to_vec()].into()));
+    assert_eq!(run(proxy.engine.keys_to_delete(&store, b"app/")), Ok([b"app/lock".to_vec()].into()));
 }
 
 #[test]

@@ -7,8 +7,8 @@ use infra::observed::ObservedResource;
 use infra::plan::{Plan, PlanStep, StepAction};
 use infra::provider::aws::{
     AwsClients, ExistingReferences, InternetUse, PreflightReport, PreflightTopic, needs_preflight,
-    preflight_boot_access, preflight_existing, preflight_launches, preflight_public_access, preflight_resources,
-    preflight_services, run_preflight,
+    preflight_after_launches, preflight_boot_access, preflight_existing, preflight_launches, preflight_public_access,
+    preflight_resources, preflight_services, run_preflight,
 };
 use infra::resource::Kind;
 use infra::verify::owner;
@@ -65,7 +65,7 @@ pub(crate) async fn find_launch_problems(
     let is_terraform = connected.engine == AwsEngine::Terraform;
     let mut report = Box::pin(preflight_launches(clients, plan, is_terraform)).await;
     if is_refresh && !is_terraform && report.problems.is_empty() {
-        report.add(Box::pin(run_preflight(clients, plan, network.draft().account.as_deref())).await);
+        report.add(Box::pin(preflight_after_launches(clients, plan, network.draft().account.as_deref())).await);
     } else {
         report.add(Box::pin(preflight_resources(clients, plan)).await);
     }

@@ -19,7 +19,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::interruption::Interruption;
 use crate::session::Session;
-use crate::settings::endpoint::waive_token;
+use crate::settings::endpoint::make_token_optional;
 use crate::settings::{Environment, Settings};
 use crate::ui;
 
@@ -48,7 +48,7 @@ fn execute(mut cli: Cli) -> Result<ExitCode, CommandError> {
 
     let environment = Environment::of_process();
     if matches!(cli.command, Command::ConsulProxy(_)) {
-        waive_token(&mut cli.global, &environment.reach);
+        make_token_optional(&mut cli.global, &environment.reach);
     }
     let settings = Settings::resolve(&cli.global, &environment)?;
     let mut session = Session::new(cli::grammar, settings);

@@ -14,6 +14,8 @@ use crate::provider::aws::ec2::instance_launch::{create_request, terraform_tag_s
 use crate::provider::aws::operation::ResourceContext;
 use crate::resource::Spec;
 
+pub(super) const LAUNCH_ACTION: &str = "ec2:RunInstances";
+
 /// Sends one dry run for each subnet, and reports the first denial. The instances' dependencies must exist.
 pub async fn preflight_launches(clients: &AwsClients, plan: &Plan, is_terraform: bool) -> PreflightReport {
     let ids: ResourceIds = plan.ids.iter().cloned().collect();
@@ -30,7 +32,7 @@ pub async fn preflight_launches(clients: &AwsClients, plan: &Plan, is_terraform:
             let tags = is_terraform.then(|| terraform_tag_specifications(resource, spec));
             Ok(if tags.is_some() { request.set_tag_specifications(tags) } else { request })
         };
-        let (action, dry_run) = probe!(clients, "ec2:RunInstances", lookup request);
+        let (action, dry_run) = probe!(clients, LAUNCH_ACTION, lookup request);
 
         match dry_run.await {
             DryRunResult::Allowed => {}

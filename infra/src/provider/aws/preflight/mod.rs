@@ -115,11 +115,26 @@ pub fn needs_preflight(plan: &Plan) -> bool {
 ///
 /// It never fails: incomplete checks become warnings. A problem with the credentials skips all other checks.
 pub async fn run_preflight(clients: &AwsClients, plan: &Plan, account: Option<&str>) -> PreflightReport {
+    run_all_checks(clients, plan, account, None).await
+}
+
+/// Like [`run_preflight`], for a plan whose launches [`preflight_launches`] has already checked.
+pub async fn preflight_after_launches(clients: &AwsClients, plan: &Plan, account: Option<&str>) -> PreflightReport {
+    run_all_checks(clients, plan, account, Some(launches::LAUNCH_ACTION)).await
+}
+
+async fn run_all_checks(
+    clients: &AwsClients,
+    plan: &Plan,
+    account: Option<&str>,
+    skipped_action: Option<&str>,
+) -> PreflightReport {
     let mut report = check_identity(clients, account).await;
     if !report.problems.is_empty() {
         return report;
     }
-    let (permissions, resources) = tokio::join!(permissions::check(clients, plan), preflight_resources(clients, plan));
+    let (permissions, resources) =
+        tokio::join!(permissions::check(clients, plan, skipped_action), preflight_resources(clients, plan));
     report.add(permissions);
     report.add(resources);
     report

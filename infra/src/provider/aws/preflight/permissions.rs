@@ -18,11 +18,13 @@ use crate::provider::aws::ec2::dry_run::{DryRun, DryRunResult, mark_uses_placeho
 use crate::provider::aws::ec2::tagged::tag_request;
 use crate::resource::{Kind, Reference, ResourceKey};
 
-pub(super) async fn check(clients: &AwsClients, plan: &Plan) -> PreflightReport {
+/// Sends one dry run for each action of `plan`, except for `skipped_action`.
+pub(super) async fn check(clients: &AwsClients, plan: &Plan, skipped_action: Option<&str>) -> PreflightReport {
     let existing_ids: ResourceIds = plan.ids.iter().cloned().collect();
     let request_ids = ids_for_requests(plan, &existing_ids);
 
-    let mut unsent = one_dry_run_per_action(clients, plan, &existing_ids, &request_ids).into_iter();
+    let dry_runs = one_dry_run_per_action(clients, plan, &existing_ids, &request_ids);
+    let mut unsent = dry_runs.into_iter().filter(|(action, _)| Some(*action) != skipped_action);
     let Some((first_action, first_dry_run)) = unsent.next() else { return PreflightReport::default() };
     // The first dry run is sent alone, so that an endpoint that ignores the dry-run flag executes at most one call.
     let first_verdict = first_dry_run.await;

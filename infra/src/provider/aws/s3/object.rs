@@ -41,7 +41,11 @@ fn invalid_failure(action: &str, code: &str, message: String) -> CloudFailure {
 }
 
 /// Returns the digest in an object's metadata: empty if it has none, or `None` if the object does not exist.
-async fn stored_digest(clients: &AwsClients, bucket: &str, path: &str) -> Result<Option<String>, CloudFailure> {
+pub(super) async fn stored_digest(
+    clients: &AwsClients,
+    bucket: &str,
+    path: &str,
+) -> Result<Option<String>, CloudFailure> {
     match clients.read(HEAD, || clients.s3.head_object().bucket(bucket).key(path).send()).await {
         Ok(response) => {
             let metadata = response.metadata.unwrap_or_default();

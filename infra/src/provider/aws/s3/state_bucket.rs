@@ -10,6 +10,7 @@ use aws_sdk_s3::types::{
 
 use super::bucket::{self, BucketOwnership, build_failure, none_if_gone};
 use super::bucket_content::clear_prefix;
+use super::object::stored_digest;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::client::failure::CallEffect;
 use crate::provider::aws::operation::ResourceContext;
@@ -205,6 +206,14 @@ impl StateBucket {
     /// It could not be read, or is longer than `limit`.
     pub async fn read(&self, clients: &AwsClients, key: &str, limit: u64) -> Result<Option<Vec<u8>>, CloudFailure> {
         read_object(clients, &self.name, key, limit).await
+    }
+
+    /// Whether the object exists. It is not downloaded.
+    ///
+    /// # Errors
+    /// The call has failed.
+    pub async fn contains(&self, clients: &AwsClients, key: &str) -> Result<bool, CloudFailure> {
+        Ok(stored_digest(clients, &self.name, key).await?.is_some())
     }
 
     /// Deletes every version of every object under `prefix`.

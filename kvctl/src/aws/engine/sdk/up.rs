@@ -8,18 +8,19 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use infra::plan::{Plan, PlanStep, Risk, StepAction};
+use infra::plan::{Plan, Risk};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
 use super::DEFAULT_TIMEOUT;
 use super::plan::render;
+use super::rounds::SkippedSteps;
 use crate::aws::account::connection::AwsConnection;
 use crate::aws::account::failure::{self, CommandStage, DURING_UP, UP_COMMAND};
 use crate::aws::account::{daemon_record, volumes};
 use crate::aws::change::{StageEngine, StageScope, StagesOutcome};
 use crate::aws::engine::interface::{Engine, UpSummary};
-use crate::aws::nodes::boot::{BootMonitor, target_node};
+use crate::aws::nodes::boot::BootMonitor;
 use crate::aws::observation::PendingChange;
 use crate::aws::resources::apply::{apply_plan, apply_plan_with_wait_flag};
 use crate::aws::resources::observe::{self, ObservedPlan};
@@ -74,25 +75,15 @@ impl<'a> SdkEngine<'a> {
         // The operator confirmed only the first plan. `--yes` covers a disruptive follow-up, unless that plan was saved.
         let max_risk = if session.settings.yes && self.options.plan.is_none() { Risk::Disruptive } else { Risk::Safe };
 
-        let confirmed_removals: Vec<PlanStep> = plan.filtered(PlanStep::only_removes_policies).steps;
-        let is_postponed = |step: &PlanStep| confirmed_removals.iter().any(|removal| removal.action == step.action);
-
-        // The target of a stopped node never becomes healthy, and without a quorum nor do the others.
-        let stopped = Box::pin(boots.find_stopped()).await?;
-        let waits_in_vain = |step: &PlanStep| {
-            let may_lack_quorum = !stopped.is_empty() && matches!(step.action, StepAction::Await { .. });
-            target_node(step).is_some_and(|node| stopped.contains(&node) || may_lack_quorum)
-        };
+        let skipped = SkippedSteps::new(&plan, Box::pin(boots.find_stopped()).await?);
 
         for round in 1..=MAX_ROUNDS {
-            if plan.steps.iter().any(is_postponed) {
-                plan = plan.filtered(|step| !is_postponed(step));
-            }
-            self.apply_once(&plan.without(waits_in_vain), boots).await?;
+            self.apply_once(&skipped.due(&plan), boots).await?;
             plan = observe::until_settled(self.command, &self.connected, DURING_UP).await?;
-            if plan.blockers.is_empty() && plan.without(waits_in_vain).steps.iter().all(is_postponed) {
+            if skipped.is_settled(&plan) {
                 return Ok(plan);
             }
+
             failure::refuse_blocked(&plan, AwsEngine::Sdk, DURING_UP)?;
             if round == MAX_ROUNDS || plan.risk() > max_risk {
                 break;

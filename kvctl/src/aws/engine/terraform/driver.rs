@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use infra::observed::ObservedCluster;
 use infra::plan::{ResourceComparison, RoleUpgrade, is_machine_of};
+use infra::provider::CloudFailure;
+use infra::provider::aws::AwsClients;
 use infra::provider::aws::{StateBucket, StateBucketStatus};
 use infra::resource::Role;
 use infra::terraform::{LockInfo, MAX_LOCK_BYTES, RepairScope, StateBackend, certificate};
@@ -221,10 +223,8 @@ impl<'a> TerraformDriver<'a> {
     /// The lock cannot be read.
     pub(crate) async fn state_lock(&self) -> Result<Option<LockInfo>, CommandError> {
         let clients = self.connected.cloud.clients();
-        let read = self.bucket.read(clients, &self.backend.lock_key(), MAX_LOCK_BYTES).await;
-        let bytes =
-            read.map_err(|failure| aws_failure::from_call(&failure, &self.target.network, CommandStage::Untouched))?;
-        Ok(bytes.and_then(|bytes| LockInfo::parse(&bytes)))
+        let read = read_lock(clients, &self.bucket, &self.backend).await;
+        read.map_err(|failure| aws_failure::from_call(&failure, &self.target.network, CommandStage::Untouched))
     }
 
     /// Creates the missing secrets and writes the variables.
@@ -466,4 +466,14 @@ pub(super) fn save_plan(planned: &TerraformPlanFile, path: &Path) -> Result<(), 
     };
     let bytes = std::fs::read(&planned.file).map_err(|error| failed("copy the plan to", &error))?;
     certificates::write_private(path, &bytes).map_err(|error| failed("write", &error))
+}
+
+/// Returns the state's lock, or `None` if it is unlocked.
+pub(super) async fn read_lock(
+    clients: &AwsClients,
+    bucket: &StateBucket,
+    backend: &StateBackend,
+) -> Result<Option<LockInfo>, CloudFailure> {
+    let bytes = bucket.read(clients, &backend.lock_key(), MAX_LOCK_BYTES).await?;
+    Ok(bytes.and_then(|bytes| LockInfo::parse(&bytes)))
 }

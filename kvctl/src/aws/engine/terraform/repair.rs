@@ -5,12 +5,11 @@
 use infra::observed::ObservedCluster;
 use infra::plan::{NodeRepairs, RepairAction};
 use infra::provider::aws::StateBucket;
-use infra::terraform::{LockInfo, MAX_LOCK_BYTES, RepairScope, StateBackend, find_foreign_tag_keys};
+use infra::terraform::{RepairScope, StateBackend, find_foreign_tag_keys};
 use infra::topology::NodeName;
 
 use super::apply::{self, TerraformPlan};
-use super::driver::{BinaryUse, StateSource, TerraformDriver, TerraformSetup};
-use super::state_file::MAX_STATE_BYTES;
+use super::driver::{BinaryUse, StateSource, TerraformDriver, TerraformSetup, read_lock};
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::state::AwsCommand;
 use crate::error::CommandError;
@@ -47,8 +46,7 @@ pub(crate) async fn find_state_problem(target: &AwsTarget, connected: &AwsConnec
     let backend = StateBackend::of(&target.network, &connected.caller.account);
     let bucket = StateBucket { name: backend.bucket.clone(), tags: backend.tags(), policy: None };
 
-    let lock = bucket.read(clients, &backend.lock_key(), MAX_LOCK_BYTES).await.ok()?;
-    if let Some(lock) = lock.and_then(|bytes| LockInfo::parse(&bytes)) {
+    if let Some(lock) = read_lock(clients, &bucket, &backend).await.ok()? {
         let holder = lock.holder();
         return Some(format!(
             "Terraform's state is locked by {holder}; if that run has ended: kvctl terraform unlock {}",
@@ -56,6 +54,6 @@ pub(crate) async fn find_state_problem(target: &AwsTarget, connected: &AwsConnec
         ));
     }
 
-    let state = bucket.read(clients, &backend.key, MAX_STATE_BYTES).await.ok()?;
-    state.is_none().then(|| "Terraform's state is missing; to import the resources again: kvctl cluster up".to_owned())
+    let has_state = bucket.contains(clients, &backend.key).await.ok()?;
+    (!has_state).then(|| "Terraform's state is missing; to import the resources again: kvctl cluster up".to_owned())
 }
