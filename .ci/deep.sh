@@ -11,32 +11,32 @@
 #   ring        changes of nodes under load and kills, damaged stores    ~8   kvnode/src/node, kvnode/src/server
 #   faults      six minutes under faults, partly with 100 000 keys      ~10   kvnode, whatever orders, stores or moves
 #   churn       sessions, locks and rate limits through a GC cycle       ~4   kvnode/src/node/gc, kvnode/src/storage
-#   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{cluster,data,rolling,runner}
-#   walks       kvctl's advice after random faults: locally, on hosts, in AWS 12 kvctl/src/{cluster,rolling,runner}
+#   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{data,lifecycle,local,roll}
+#   walks       kvctl's advice after random faults: locally, on hosts, in AWS 12 kvctl/src/{aws,hosts,lifecycle,local,roll}
 #   upgrade     from 0.8.0 and back; its own tests and clients           10   kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the long emulator tests        30   infra/src/provider/aws
-#   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/cluster/aws, infra/src/provider/aws
+#   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/aws, infra/src/provider/aws
 #   terraform   Terraform's engine: up, down, adoption, interruptions   ~33   terraform, infra/src/terraform
-#   terraform-changes  changes and repairs of nodes with it             ~20   the same, and kvctl/src/cluster/aws
+#   terraform-changes  changes and repairs of nodes with it             ~20   the same, and kvctl/src/aws
 #   terraform-services  drift, policies, alerts and other networks with it  ~16  the same
 #   modules     each module, and terraform/ by hand                      11   terraform
-#   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/provider/terraform
+#   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/aws/terraform
 #   differential `verify --changes` against what both tools really apply  ~3   infra/src/verify/{exposure,terraform}
 #   sweep       kvctl killed after every tenth of its calls              ~3   infra/src/apply
 #   mixtures    20 mixtures of faults                                     3   infra/src/apply
-#   machines    user data on machines; hosts are added and replaced     ~27  infra/src/user_data, playbooks, kvctl/src/provider/hosts
-#   hosts       patches, awkward hosts, Debian 13, other Ansible versions ~30 playbooks, kvctl/src/provider/hosts
-#   whole-aws   a cluster's life on machines behind the emulated AWS     43   terraform/nodes, kvctl/src/provider/aws
-#   takeover    a cluster that 0.8.0 created in the emulated AWS        ~12   terraform, kvctl/src/cluster/aws
+#   machines    user data on machines; hosts are added and replaced     ~27  infra/src/user_data, playbooks, kvctl/src/hosts
+#   hosts       patches, awkward hosts, Debian 13, other Ansible versions ~30 playbooks, kvctl/src/hosts
+#   whole-aws   a cluster's life on machines behind the emulated AWS     43   terraform/nodes, kvctl/src/aws
+#   takeover    a cluster that 0.8.0 created in the emulated AWS        ~12   terraform, kvctl/src/aws
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
 #   consul      Patroni, Terraform, locks under faults; a real Consul (root) 12 kvctl/consul, kvnode/client
 #   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}, kvnode/src/command
-#   page        the page at /ui/ in Chromium (Debian's package)            7  kvnode/dashboard, kvctl/src/cluster/health/dashboard
+#   page        the page at /ui/ in Chromium (Debian's package)            7  kvnode/dashboard, kvctl/src/lifecycle/health/dashboard
 #   fuzz        our parsers under cargo fuzz, a minute each              ~4   kvnode/fuzz, wire, stored and backup formats
 #   dist        `make dist` on a clean machine; the Dockerfile, Compose, DNS 12 .ci/dist, infra/compose, Dockerfile
-#   kubernetes  the Helm chart on a real control plane, under load (root)  35  infra/kubernetes, kvctl/src/cluster/kubernetes
+#   kubernetes  the Helm chart on a real control plane, under load (root)  35  infra/kubernetes, kvctl/src/kubernetes
 #   arm         the arm64 daemon under qemu-user; a cluster moves to it    12  .ci/dist, dependencies of kvnode
 #   readme      README's first screen with a real release build            7   README.md, Makefile
 #   advisories  security advisories of all dependencies (needs the internet) 1  Cargo.lock

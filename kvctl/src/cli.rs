@@ -1,7 +1,7 @@
-//! The command-line grammar. Each command is implemented in its file under `commands`.
+//! The command-line grammar. Each command has its file under `commands`, and `invocation` runs it.
 //!
-//! Options that every command takes are global, and have their own heading in the help. `help` groups the
-//! commands by task, and `guesses` answers a command that does not exist. `data_commands` is a shortcut for scripts.
+//! Options that every command takes are global, and have their own heading in the help. `help` groups the commands by
+//! task, and `guesses` answers a command that does not exist. `data_commands` is a shortcut for scripts.
 
 pub mod commands;
 mod data_commands;

@@ -1,7 +1,7 @@
 //! The state of a request to stop, shared by a command and the thread that receives its signals.
 //!
 //! A signal aborts the command by dropping its future. If the command can stop gracefully, the first signal only
-//! requests that. SIGINT, SIGTERM and SIGHUP mean the same here; `invocation::signals` receives them.
+//! requests that. SIGINT, SIGTERM and SIGHUP mean the same here; `cli::invocation::signals` receives them.
 
 use std::sync::{Arc, OnceLock};
 

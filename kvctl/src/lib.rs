@@ -1,9 +1,8 @@
 //! kvctl: the operator's command line for kvstore clusters.
 //!
-//! `cli` is the grammar, and `commands` has one file per command. `cluster` and `data` implement the operations,
-//! `infra` plans them, and `provider` executes them. `docs/architecture.md` has the order of all modules. Only
-//! `settings` resolves settings, only `error` turns errors into text and exit codes, and only `main` exits the process.
-//! Data goes to standard output and everything else to standard error.
+//! Each subject has one directory, and `docs/architecture.md` has their order. `cli` has one file for each command.
+//! Only `settings` resolves settings, only `error` turns errors into text and exit codes, and only `main` exits the
+//! process. Data goes to standard output and everything else to standard error.
 
 #![cfg_attr(not(feature = "aws"), expect(dead_code, reason = "the build with AWS finds what nothing uses"))]
 

@@ -11,6 +11,9 @@
 //!    ask the peers which tokens were revoked meanwhile.
 //!
 //! `stop` describes the shutdown.
+//!
+//! Tasks run on a tokio event loop with `--worker-threads` threads. Work that can block has threads of its own: `log`,
+//! `credentials`, and those that `storage::handle` lists. Scans use tokio's blocking pool.
 
 use std::io;
 use std::net::SocketAddr;

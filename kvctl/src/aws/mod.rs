@@ -1,8 +1,8 @@
 //! Clusters in AWS. Start at `command`, which selects the engine, and at `up` and `down`.
 //!
-//! Each module imports only those before it: `account`, `state`, `nodes`, `resources`, `change`, `observation`,
-//! `safeguards`, `engine`, `status`, `verify`, and then the commands. Planning is in `infra`. An item that is exported
-//! here needs a counterpart in `without_sdk.rs`.
+//! Each module imports only those before it: `target`, `control`, `terraform`, `account`, `state`, `nodes`,
+//! `resources`, `change`, `observation`, `safeguards`, `engine`, `status`, `verify`, and then the commands. Planning is
+//! in `infra`. An item that is exported here needs a counterpart in `without_sdk.rs`.
 
 mod account;
 mod change;

@@ -1,4 +1,4 @@
-//! Takes the place of `aws` in a build without the feature `aws`, so that its callers need no `cfg`.
+//! Takes the place of `mod.rs` in a build without the feature `aws`, so that its callers need no `cfg`.
 //!
 //! Every operation fails with the advice to build with AWS. Listing finds no cluster, and no tunnel is opened.
 

@@ -1,12 +1,8 @@
-//! The operations on clusters, between `commands` above and `provider` below. They take plain options, not flags.
+//! The operations on a cluster of any provider. They take plain options, not flags.
 //!
-//! `dispatch` is the only place that chooses between `local`, `hosts` and `aws`. Those three never import each other.
-//! They share the modules below them, such as `layout`, `lifecycle`, `ring`, `unfinished` and `health`.
-//! `verify` and `compare` build
-//! on them. `credentials` and `monitoring` work with any provider through `dispatch::ClusterHandle`. `kubernetes` is
-//! no provider: it holds the Jobs of the Helm chart.
-//!
-//! Progress, prompts and provider-specific reports are written through the session.
+//! `dispatch` is the only place that chooses between `local`, `hosts` and `aws`. `credentials` and `monitoring` work
+//! through `dispatch::ClusterHandle`. `contexts` saves how to reach a cluster, and `machine_checks` are the checks of
+//! this machine in `doctor`.
 
 pub(crate) mod contexts;
 pub(crate) mod credentials;

@@ -1,4 +1,4 @@
-//! The operations on a cluster's keys, between `commands` above and `cluster` below.
+//! The operations on a cluster's keys.
 //!
 //! `keys` lists, watches and deletes keys, and `lock` runs a command under a lock. `bulk` transfers many keys, and
 //! `backup` builds on it. They take plain options, not flags, and work with any provider. `job` supervises the

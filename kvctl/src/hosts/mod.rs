@@ -1,7 +1,8 @@
 //! Clusters on existing machines. `target` loads the cluster and `observation` queries all hosts in parallel. Most
 //! other files are one operation each.
 //!
-//! Ansible configures each machine (`playbooks/`). This module decides which hosts may be changed, and in which order.
+//! They decide which hosts may be changed, and in which order. `control` reaches the hosts, and Ansible configures each
+//! (`playbooks/`).
 
 mod absent;
 mod access;

@@ -1,9 +1,12 @@
-//! The steps and reports of `cluster up`, `down` and `list` that providers share.
+//! What the providers share in the life of a cluster: options, steps and reports.
 //!
-//! `startup` brings started nodes into service, and `save_context` records how to reach them. `up_report`,
-//! `down_report` and `listing` are the commands' results. `certificates` renews those that are due, and `partitions`
-//! warns if there are too few. `lost_data` keeps an empty store from replacing a lost one. `deadline` limits the waits.
-//! `node_settings` rolls out the settings that cluster.yaml declares.
+//! `request`, `spec_file`, `layout` and `options` are a command's input. `startup` brings started nodes into service,
+//! and `save_context` records how to reach them. `up_report`, `down_report` and `listing` are the commands' results.
+//! `certificates` renews those that are due, and `partitions` warns if there are too few. `lost_data` keeps an empty
+//! store from replacing a lost one. `deadline` limits the waits.
+//!
+//! `ring` changes the set of nodes, and `health` assesses them. `unfinished` decides whether a command may follow an
+//! interrupted one. `roll_setup` starts a roll, and `node_settings` rolls out the settings that cluster.yaml declares.
 
 pub(crate) mod certificates;
 pub(crate) mod closed_start;

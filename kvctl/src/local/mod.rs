@@ -1,6 +1,7 @@
 //! Clusters whose nodes are processes on this machine.
 //!
-//! `target` loads the cluster and `report` prints how to use it. Most other files are one operation each.
+//! `target` loads the cluster and `report` prints how to use it. Most other files are one operation each. They decide
+//! and report, and `control` acts on the processes.
 
 mod checks;
 pub(crate) mod control;

@@ -1,8 +1,12 @@
-//! Provider-independent operations through the nodes' API: observing, draining, probing and taking the lease.
+//! What all providers do with nodes. It knows no terminal, and returns typed errors, which `command_error` converts.
 //!
-//! `report` converts responses into a roll's observation, `metrics` parses metrics, and `lease` counts votes. These
-//! three also serve providers with another transport. `forecast` predicts a ring change. Nothing here depends on
-//! processes, machines or load balancers.
+//! This file drains, probes and observes nodes through their API, with the `clients` of a cluster's directory. `report`
+//! converts responses into an `observation`, `metrics` parses metrics, and `lease` counts votes. These also serve
+//! providers with another transport. `forecast` predicts a ring change.
+//!
+//! `daemon` finds and starts kvnode on this machine, `process` identifies it, and `bootstrap` turns started daemons
+//! into a serving cluster. `node_settings` and `shared_settings` are the nodes' settings, and `inventory` is their
+//! Ansible inventory.
 
 pub(crate) mod action;
 pub(crate) mod bootstrap;

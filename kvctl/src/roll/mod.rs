@@ -1,12 +1,12 @@
-//! The logic of a rolling restart (a "roll"), which restarts nodes in turn without affecting clients.
+//! A rolling restart (a "roll"), which restarts nodes in turn without affecting clients.
 //!
-//! It is pure: every decision follows from observations and elapsed time. `observation` is the
-//! input, `driver` the provider's interface, and `change` what is rolled out. `settings` compares the nodes' settings
-//! with new ones. `safety` and `impact` decide which nodes
-//! may go down, and `order` in which order. `gate` and `latency` check a restarted node. `machine` combines them, and
-//! `journal` persists its progress.
+//! The decisions are pure: each follows from a `nodes::observation` and the elapsed time. `driver` is the provider's
+//! interface, and `change` what is rolled out. `settings` compares the nodes' settings with new ones. `safety` and
+//! `impact` decide which nodes may go down, and `order` in which order. `gate` and `latency` check a restarted node.
+//! `machine` combines them, and `journal` is its progress.
 //!
-//! `roll::runner` executes a roll through a provider, and shows its progress.
+//! Four modules do I/O. `runner` executes a roll through a driver, and shows its progress. `releases` refuses to skip a
+//! release, `artifacts` stores a change's files, and `saved_identity` keeps a certificate for a rollback.
 
 pub(crate) mod artifacts;
 pub(crate) mod change;

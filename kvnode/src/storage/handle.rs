@@ -3,6 +3,14 @@
 //! Cheap to clone; every method may be called from any thread. Completions are called exactly once, on the calling
 //! thread, the committer's or a reader's, and must not block or close the store. Only [`Storage::scan`],
 //! [`Storage::close`] and the `_blocking` methods wait.
+//!
+//! Each kind of blocking work has a thread:
+//! - `storage-open` opens the store, so that the node can handle signals meanwhile;
+//! - `storage-commit` appends queued writes to the log, syncs and acknowledges them;
+//! - `storage-flush` moves a full half of the log to the engine;
+//! - `storage-read` runs the reads that are likely to wait for the disk;
+//! - `storage-reclaim` rewrites the engine's files to return disk space;
+//! - `storage-close` closes the store, so that a hung disk cannot hold up the exit.
 
 mod hints;
 mod joined;

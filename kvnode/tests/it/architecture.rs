@@ -67,14 +67,8 @@ const IMPURE_NAMES: &[&str] = &[
     "thread_rng",
     "tracing",
 ];
-const PURE_DIRS: [&str; 6] = [
-    "kvnode/api/src/",
-    "kvnode/protocol/src/",
-    "kvnode/audit/src/",
-    "infra/src/",
-    "infra/packets/src/",
-    "kvctl/src/rolling/",
-];
+const PURE_DIRS: [&str; 5] =
+    ["kvnode/api/src/", "kvnode/protocol/src/", "kvnode/audit/src/", "infra/src/", "infra/packets/src/"];
 /// The exception to `PURE_DIRS`: the provider that calls AWS.
 const IMPURE_WITHIN: [&str; 1] = ["infra/src/provider/aws/"];
 
@@ -114,8 +108,8 @@ fn pure_modules_use_no_io_clock_or_randomness() {
     let mut broken = Vec::new();
     let under = |source: &SourceFile, dirs: &[&str]| dirs.iter().any(|dir| source.path.starts_with(dir));
     let sources = crate_sources(CRATES);
-    let pure = sources.iter().filter(|one| under(one, &PURE_DIRS) && !under(one, &IMPURE_WITHIN) && !one.is_test());
-    for source in pure {
+    let is_pure = |one: &SourceFile| (under(one, &PURE_DIRS) && !under(one, &IMPURE_WITHIN)) || kvctl::is_pure(one);
+    for source in sources.iter().filter(|one| is_pure(one) && !one.is_test()) {
         broken.extend(
             IMPURE_NAMES.iter().filter(|text| source.mentions(text)).map(|text| format!("{} says {text}", source.path)),
         );

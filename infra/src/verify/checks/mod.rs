@@ -3,6 +3,11 @@
 //! `attributes` holds the topics that need only rows. `drift` finds the differences, and `owners` assigns each to a
 //! check. `settings` describes them for a baseline. Checks produce no text;
 //! they return a variant of `defects`.
+//!
+//! A new check needs a row in its topic's table, and a case in `verify/tests/defects`. If the planner already sees the
+//! defect as a difference from the specification, assign that difference to the check in `owners`. Otherwise add a
+//! function next to the row, and a variant in `verify::defects`. If the finding can get worse, give it an `Extent`; list
+//! it in `worse.txt` either way.
 
 mod attributes;
 mod buckets;

@@ -1,6 +1,6 @@
 //! The roll driver for AWS: observes and acts through the SSM agents, and drains through the target group.
 //!
-//! `rolling` makes all decisions. A node's previous state is saved on its instance before it is changed. No secret
+//! `crate::roll` makes all decisions. A node's previous state is saved on its instance before it is changed. No secret
 //! passes through a command: the instance creates its own token, and fetches certificates with its own IAM role.
 
 use std::collections::BTreeMap;

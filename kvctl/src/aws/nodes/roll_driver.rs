@@ -1,6 +1,6 @@
 //! Finds the instances of a cluster and builds the driver that rolls them, which also reads their settings.
 //!
-//! Nothing is changed here; `rolling` decides the actions.
+//! Nothing is changed here; `crate::roll` decides the actions.
 
 use std::path::Path;
 

@@ -2,7 +2,7 @@
 //!
 //! The bucket belongs to no cluster, so it works for local clusters and hosts too. Credentials, profile and endpoint
 //! are found as the AWS CLI finds them, unless the cluster names a profile.
-//! `without_aws.rs` has a counterpart of every item.
+//! `without_sdk.rs` has a counterpart of every item.
 
 use std::io::Write;
 use std::rc::Rc;

@@ -1,7 +1,7 @@
 //! The roll driver for hosts: observes, drains and probes through the API, and restarts or rolls back services over
 //! ssh.
 //!
-//! `rolling` makes all decisions. A node's previous state is saved before it is changed. The cluster's binary and
+//! `crate::roll` makes all decisions. A node's previous state is saved before it is changed. The cluster's binary and
 //! settings are saved too, so that `cluster up` installs the same ones.
 
 use std::collections::BTreeSet;

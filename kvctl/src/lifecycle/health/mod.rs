@@ -4,7 +4,7 @@
 //! or shrinks.
 //!
 //! `status` builds the status report, with `verdict`, `store_summary`, `last_backup` and the ring that `render` draws.
-//! `check` is one result of `doctor`; `health_checks`, `machine_checks` and `token_expiry` produce them. `certificates`
+//! `check` is one result of `doctor`; `health_checks` and `token_expiry` produce them. `certificates`
 //! reports when certificates expire, and `remote` covers a cluster known only by its endpoints. `top`, `traffic` and
 //! `dashboard` are the live views. `relay` reaches the nodes behind an endpoint. `single_copy` warns of a ring without
 //! redundancy.

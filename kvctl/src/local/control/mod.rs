@@ -1,11 +1,9 @@
-//! Clusters of local processes on loopback addresses, with one subnet per zone: `127.0.<zone>.<node>`.
+//! Controls the processes of a local cluster, which has one loopback subnet per zone: `127.0.<zone>.<node>`.
 //!
-//! `process` starts, identifies and signals daemons, and never touches a process that is not ours. `ports` checks that
-//! ports are free, `observe` inspects the nodes, `launch` builds the daemon's command line, and `bootstrap` turns
-//! started daemons into a serving cluster. `roll` restarts nodes, `rollback` saves their state for rollback, and
-//! `artifacts` stores their binaries and configuration. `faults` injects the faults of drills. `sockets` lists
-//! listeners and `unauthenticated` probes ports, both for verification. `resume_guard` resumes paused nodes
-//! if kvctl dies during a drill.
+//! `ports` checks that ports are free, `observe` inspects the nodes, and `launch` builds the daemon's command line.
+//! `roll` restarts nodes, and `rollback` saves their state. `faults` injects the faults of drills, and `resume_guard`
+//! resumes paused nodes if kvctl dies during one. `sockets` lists listeners and `unauthenticated` probes ports, both
+//! for verification.
 
 mod command_error;
 mod faults;

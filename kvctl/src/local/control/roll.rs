@@ -1,6 +1,6 @@
 //! The roll driver for local processes: drains, restarts and rolls back nodes.
 //!
-//! `rolling` makes all decisions. A node's previous state is saved before it is changed. `cluster.json` always holds
+//! `crate::roll` makes all decisions. A node's previous state is saved before it is changed. `cluster.json` always holds
 //! each node's current binary and configuration, so `cluster up` correctly restarts a node that died during a roll.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -64,6 +64,8 @@ pub(crate) fn check_foresight(bed: &AwsTestBed, engine: &str, kvctl: Kvctl<'_>) 
     let schedule = Schedule::new(bed, kvctl);
     publish_image(bed);
     assert_rules_stop_a_refresh(&schedule);
+    let dry_runs = bed.proxy.calls().into_iter().filter(|call| call.action == DRY_RUN).count();
+    assert_eq!(dry_runs, 2, "one for the refused refresh, and one for the rehearsal of a repair");
 
     let denial = || vec![reject_rule(DRY_RUN, 403, "UnauthorizedOperation", "no")];
     assert_eq!(idle_warnings(&schedule, "--skip-preflight", denial()), [""; 0]);

@@ -3,9 +3,10 @@
 //! The stages are the same as in `crate::change`, but each is a Terraform plan and apply. The default size leaves
 //! out the slowest changes, which the part `aws` makes with the SDK.
 
-use super::kit::TerraformTestBed;
+use super::kit::{STATE_BUCKET, TerraformTestBed};
 use crate::change::cluster::{RunningAwsCluster, UP};
 use crate::change::{OTHER_ZONE, foresight, move_to_graviton, repair, schedule};
+use crate::harness::CLUSTER;
 use crate::instances::bed_with_node_addresses;
 use crate::proxy::FaultEffect::KillBefore;
 
@@ -80,6 +81,10 @@ fn schedule_foresees_a_denied_launch_and_keeps_foreign_tags() {
         lab.bed.proxy.reset(rules, 0);
         lab.bed.run_to_completion(lab.command(line))
     });
+
+    lab.bed.client().s3("DELETE", &format!("/{STATE_BUCKET}/{CLUSTER}/terraform.tfstate"), "");
+    let (run, _) = lab.kvctl_with_terraform_commands("cluster up -f cluster.yaml --repair-only --yes");
+    assert!(run.exits(0).stderr.contains("Terraform's state is missing"), "{run}");
 
     lab.hold_lock("left-by-a-crash");
     let (run, commands) = lab.kvctl_with_terraform_commands("cluster up -f cluster.yaml --repair-only --yes");

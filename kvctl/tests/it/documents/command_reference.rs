@@ -43,7 +43,7 @@ fn shared_option_groups_are_printed_once() {
         Command::new("up").args(group),
         Command::new("down").args([option("zones", "How wide"), option("nodes", "Which to stop")]),
     ]));
-    assert!(page.contains("with [`tool plan`](#tool-plan): `--zones`, `--nodes`.\n"), "{page}");
+    assert!(page.contains("As for [`tool plan`](#tool-plan): `--zones`, `--nodes`.\n"), "{page}");
     for (help, count) in [("How many", 1), ("Which cluster", 2), ("How wide", 2), ("Which to stop", 1)] {
         assert_eq!(page.matches(help).count(), count, "{help} in {page}");
     }
@@ -68,13 +68,7 @@ fn render_command(page: &mut String, command: &Command, parents: &[&Command], pr
 
     let subcommands: Vec<&Command> =
         command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help").collect();
-    if !subcommands.is_empty() {
-        page.push_str("\n| command | purpose |\n|---|---|\n");
-    }
-    for subcommand in &subcommands {
-        let link = format!("[`{0}`](#{1}-{0})", subcommand.get_name(), name.replace(' ', "-"));
-        page.push_str(&table_row(&link, &subcommand.get_about().map(ToString::to_string).unwrap_or_default()));
-    }
+    render_subcommand_index(page, &name, &subcommands, parents.is_empty());
     let mut arguments = own_arguments(command, parents);
     let links = link_shared_options(&mut arguments, &name, printed);
     render_arguments(page, arguments);
@@ -84,6 +78,25 @@ fn render_command(page: &mut String, command: &Command, parents: &[&Command], pr
     }
     for subcommand in subcommands {
         render_command(page, subcommand, &path, printed);
+    }
+}
+
+/// Appends links to the sections of `subcommands`. A group's sections follow at once, so only the program's index repeats
+/// their purposes.
+fn render_subcommand_index(page: &mut String, parent: &str, subcommands: &[&Command], has_purposes: bool) {
+    if subcommands.is_empty() {
+        return;
+    }
+
+    let link = |command: &&Command| format!("[`{0}`](#{1}-{0})", command.get_name(), parent.replace(' ', "-"));
+    if !has_purposes {
+        let links: Vec<String> = subcommands.iter().map(link).collect();
+        return writeln!(page, "\nCommands: {}.", links.join(", ")).expect("a string");
+    }
+
+    page.push_str("\n| command | purpose |\n|---|---|\n");
+    for command in subcommands {
+        page.push_str(&table_row(&link(command), &command.get_about().map(ToString::to_string).unwrap_or_default()));
     }
 }
 
@@ -113,7 +126,7 @@ fn link_shared_options(arguments: &mut Vec<&Arg>, command: &str, printed: &mut P
     for (first, options) in groups.iter().filter(|(_, options)| options.len() > 1) {
         arguments.retain(|it| it.get_long().is_none_or(|long| !options.contains(&long)));
         let (anchor, list) = (first.replace(' ', "-"), options.join("`, `--"));
-        writeln!(links, "\nThis command shares these options with [`{first}`](#{anchor}): `--{list}`.")
+        writeln!(links, "\nAs for [`{first}`](#{anchor}): `--{list}`.")
             .expect("a string");
     }
     links

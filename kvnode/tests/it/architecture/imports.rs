@@ -82,7 +82,7 @@ fn reachable_modules(imports: &[Vec<usize>], from: usize) -> BTreeSet<usize> {
 }
 
 /// Returns the rest of `path` if it equals `prefix` or lies below it.
-fn strip_path_prefix<'a>(path: &'a str, prefix: &str) -> Option<&'a str> {
+pub(super) fn strip_path_prefix<'a>(path: &'a str, prefix: &str) -> Option<&'a str> {
     let rest = path.strip_prefix(prefix)?;
     if prefix.is_empty() || rest.is_empty() { Some(rest) } else { rest.strip_prefix("::") }
 }

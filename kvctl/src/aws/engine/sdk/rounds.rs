@@ -9,7 +9,7 @@ use crate::aws::nodes::boot::target_node;
 
 /// The steps that no round applies.
 pub(super) struct SkippedSteps {
-    /// The removals of policies that the operator has confirmed. They come last, as old instances may still need them.
+    /// The removals of policies that the operator has confirmed. They come last, where a denial holds up nothing.
     policy_removals: Vec<PlanStep>,
     stopped_nodes: Vec<NodeName>,
 }
