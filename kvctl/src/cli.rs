@@ -4,6 +4,7 @@
 //! task, and `guesses` answers a command that does not exist. `data_commands` is a shortcut for scripts.
 
 pub mod commands;
+pub mod consistency;
 mod data_commands;
 mod guesses;
 mod help;
@@ -16,9 +17,9 @@ use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::cli::commands::{
-    aws, bench, certs, cluster, compact, compare, completions, consul_proxy, context, dashboard, doctor, drill,
+    aws, backup, bench, certs, cluster, compact, compare, completions, consul_proxy, context, dashboard, doctor, drill,
     explain, helm_hook, inventory, kv, lock, logs, man, monitoring, node, repair, ring, rolling_restart, terraform,
-    tfstate, token, verify,
+    tfstate, token, top, verify,
 };
 use crate::exit_code;
 pub(crate) use crate::settings::GlobalArgs;
@@ -63,9 +64,9 @@ pub enum Command {
     #[command(after_help = "Example:\n  kvctl consul-proxy --sessions service/sessions/")]
     ConsulProxy(consul_proxy::ConsulProxyArgs),
     /// Back up all keys to a directory, a file or S3, once or on a schedule
-    Backup(kv::backup::BackupArgs),
+    Backup(backup::BackupArgs),
     /// Restore a backup; existing keys are kept unless --overwrite is given
-    Restore(kv::backup::restore::RestoreArgs),
+    Restore(backup::restore::RestoreArgs),
     /// Compare all replicas now and repair differences (anti-entropy)
     #[command(after_help = "Example:\n  kvctl repair --timeout 10m")]
     Repair(repair::RepairArgs),
@@ -85,7 +86,7 @@ pub enum Command {
     RollingRestart(rolling_restart::RollingRestartArgs),
     /// Show live health, request rates and latency; q quits
     #[command(after_help = "Example:\n  kvctl top --interval 5s")]
-    Top(cluster::top::TopArgs),
+    Top(top::TopArgs),
     /// Serve the web dashboard on a local port
     #[command(after_help = "Example:\n  kvctl dashboard --port 9000")]
     Dashboard(dashboard::DashboardArgs),

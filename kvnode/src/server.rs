@@ -1,4 +1,4 @@
-//! Assembles a node, and orders its startup and shutdown.
+//! Assembles a node, and orders its startup. `stop` orders the shutdown.
 //!
 //! The startup has this order, so that a port conflict or a bad file is reported before any peer sees this node:
 //!
@@ -9,8 +9,6 @@
 //! 4. Learn from the peers' handshakes whether another process has this node id. Until then, serve no replica requests.
 //! 5. Open the API port once the id is confirmed and every partition has a quorum, or after 10 s. Just before,
 //!    ask the peers which tokens were revoked meanwhile.
-//!
-//! `stop` describes the shutdown.
 //!
 //! Tasks run on a tokio event loop with `--worker-threads` threads. Work that can block has threads of its own: `log`,
 //! `credentials`, and those that `storage::handle` lists. Scans use tokio's blocking pool.

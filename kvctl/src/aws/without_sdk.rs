@@ -27,7 +27,6 @@ use crate::lifecycle::request::ClusterRequest;
 use crate::nodes::credentials::NodeMetrics;
 use crate::roll::runner::RollOptions;
 use crate::session::Session;
-use crate::state::ClusterDir;
 
 /// Returns the error that explains how to build kvctl with AWS support.
 pub(crate) fn unavailable() -> CommandError {

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 
 use clap::{Parser, Subcommand};
 
-use super::commands::{kv, lock};
+use super::commands::{backup, kv, lock};
 use super::{Cli, Command, GlobalArgs};
 
 #[derive(Parser)]
@@ -22,8 +22,8 @@ enum DataCommand {
     #[command(subcommand)]
     Kv(kv::Command),
     Lock(lock::LockArgs),
-    Backup(kv::backup::BackupArgs),
-    Restore(kv::backup::restore::RestoreArgs),
+    Backup(backup::BackupArgs),
+    Restore(backup::restore::RestoreArgs),
 }
 
 /// Returns `None` for any other command, and for an invalid command line.

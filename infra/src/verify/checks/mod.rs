@@ -1,8 +1,7 @@
-//! All checks, by topic. A new check is a row in its topic's table, plus a function unless plan differences reveal it.
+//! All checks, by topic.
 //!
 //! `attributes` holds the topics that need only rows. `drift` finds the differences, and `owners` assigns each to a
-//! check. `settings` describes them for a baseline. Checks produce no text;
-//! they return a variant of `defects`.
+//! check. `settings` describes them for a baseline. Checks produce no text; they return a variant of `defects`.
 //!
 //! A new check needs a row in its topic's table, and a case in `verify/tests/defects`. If the planner already sees the
 //! defect as a difference from the specification, assign that difference to the check in `owners`. Otherwise add a

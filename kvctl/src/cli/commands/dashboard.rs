@@ -1,6 +1,6 @@
 //! `kvctl dashboard`: its flags, and the link that it prints.
 //!
-//! The server is in `cluster::dashboard`.
+//! The server is in `lifecycle::health::dashboard`.
 
 use serde_json::json;
 

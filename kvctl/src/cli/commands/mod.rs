@@ -3,6 +3,7 @@
 //! Commands print only through `ui` and never exit the process. `properties` declares what each one needs and changes.
 
 pub mod aws;
+pub mod backup;
 pub mod bench;
 pub mod certs;
 pub mod cluster;
@@ -31,6 +32,7 @@ pub(crate) mod rolling_restart;
 pub(crate) mod terraform;
 pub(crate) mod tfstate;
 pub(crate) mod token;
+pub(crate) mod top;
 pub mod verify;
 
 use self::properties::{CommandProperties, Preparation};
@@ -73,14 +75,14 @@ async fn run_prepared(session: &Session, target: Option<&Target>, command: &Comm
             lock::run(session, args).await.map(|code| if code == 0 { Exit::Ok } else { Exit::Error })
         }
         Command::Guard => run_guard().await,
-        Command::Backup(backup) => kv::backup::run(session, backup).await,
-        Command::Restore(restore) => kv::backup::restore::run(session, restore).await,
+        Command::Backup(args) => backup::run(session, args).await,
+        Command::Restore(restore) => backup::restore::run(session, restore).await,
         Command::Repair(args) => repair::run(session, args).await,
         Command::Compact(args) => compact::run(session, args).await,
         Command::Node(command) => node::run(session, Target::declared(target), command).await,
         Command::Ring(command) => ring::run(session, command).await,
         Command::RollingRestart(args) => rolling_restart::run(session, Target::declared(target), args).await,
-        Command::Top(top) => cluster::top::run(session, top).await,
+        Command::Top(args) => top::run(session, args).await,
         Command::Dashboard(dashboard) => dashboard::run(session, Target::declared(target), dashboard).await,
         Command::Monitoring(args) => monitoring::run(session, Target::declared(target), args),
         Command::Logs(logs) => logs::run(session, Target::declared(target), logs).await,

@@ -103,7 +103,7 @@ pub(crate) async fn run_without_restore(
         && closed::is_closed(&cluster_session).await
     {
         let message = format!("{cluster} serves no client, because its restore is unfinished");
-        return Err(closed::add_advice(CommandError::new(Exit::Partial, message), &command));
+        return Err(closed::add_advice(CommandError::new(Exit::Partial, message), command));
     }
     restore_note::remove(&dir);
     Ok(exit)

@@ -126,8 +126,7 @@ fn link_shared_options(arguments: &mut Vec<&Arg>, command: &str, printed: &mut P
     for (first, options) in groups.iter().filter(|(_, options)| options.len() > 1) {
         arguments.retain(|it| it.get_long().is_none_or(|long| !options.contains(&long)));
         let (anchor, list) = (first.replace(' ', "-"), options.join("`, `--"));
-        writeln!(links, "\nAs for [`{first}`](#{anchor}): `--{list}`.")
-            .expect("a string");
+        writeln!(links, "\nAs for [`{first}`](#{anchor}): `--{list}`.").expect("a string");
     }
     links
 }

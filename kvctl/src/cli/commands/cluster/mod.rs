@@ -11,7 +11,6 @@ pub(crate) mod plan;
 pub(crate) mod share;
 pub(crate) mod spec;
 pub(crate) mod status;
-pub(crate) mod top;
 pub(crate) mod unprotect;
 pub mod up;
 

@@ -1,6 +1,6 @@
 //! `kvctl kv delete`: its flags and its output.
 //!
-//! Deleting a missing key is not an error, so the command can be repeated. `cluster::keys::delete` does the work.
+//! Deleting a missing key is not an error, so the command can be repeated. `data::keys::delete` does the work.
 
 use std::path::PathBuf;
 

@@ -1,6 +1,6 @@
 //! The flags of `kvctl kv import`, which stores keys from an export, another store's export, `.env` or CSV.
 //!
-//! The work is done by `cluster::bulk::import`.
+//! The work is done by `data::bulk::import`.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;

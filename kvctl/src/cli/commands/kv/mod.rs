@@ -1,9 +1,7 @@
 //! `kvctl kv`: read and write keys, binary safe in both directions.
 //!
 //! `key` parses keys as they are typed; each other file is one subcommand. Values are raw bytes, or base64 inside other
-//! text. Operations that take several requests are in `cluster::keys` and `cluster::bulk`.
-
-pub mod backup;
+//! text. Operations that take several requests are in `data::keys` and `data::bulk`.
 
 mod condition;
 pub(crate) mod count;
@@ -20,9 +18,10 @@ pub(crate) mod watch;
 
 use std::time::Duration;
 
-use kvclient::{Client, Consistency, Options};
+use kvclient::{Client, Options};
 use kvnode_api::types::times;
 
+use crate::cli::consistency::ConsistencyArg;
 use crate::data::bulk::CLIENT_MARGIN;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -78,28 +77,6 @@ pub struct RequestArgs {
     /// Time limit for the operation, up to 30s
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = units::parse_duration_arg)]
     pub timeout: Duration,
-}
-
-/// Replicas to wait for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
-pub enum ConsistencyArg {
-    /// Any one replica.
-    One,
-    /// A majority of the replicas (linearizable).
-    #[default]
-    Quorum,
-    /// Every replica.
-    All,
-}
-
-impl From<ConsistencyArg> for Consistency {
-    fn from(level: ConsistencyArg) -> Self {
-        match level {
-            ConsistencyArg::One => Self::One,
-            ConsistencyArg::Quorum => Self::Quorum,
-            ConsistencyArg::All => Self::All,
-        }
-    }
 }
 
 impl RequestArgs {

@@ -1,6 +1,6 @@
 //! `kvctl top`: its flags, and the rendering of one observation.
 //!
-//! `cluster::top` collects the data. On a terminal, each frame replaces the previous one and fits the terminal's width.
+//! `lifecycle::health::top` collects the data. On a terminal, each frame replaces the previous one and fits the terminal's width.
 //! Otherwise frames are appended and fit 80 columns.
 
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The flags of `kvctl restore`, which loads a backup into any cluster, and the output of its dry run.
 //!
-//! The work is done by `cluster::backup::restore`.
+//! The work is done by `data::backup::restore`.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;

@@ -1,6 +1,6 @@
 //! The flags of `kvctl backup`, which saves all keys while clients keep writing, schedules that, or lists backups.
 //!
-//! The work is done by `cluster::backup`.
+//! The work is done by `data::backup`.
 
 pub(crate) mod restore;
 
@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::ConsistencyArg;
+use crate::cli::consistency::ConsistencyArg;
 use crate::data::backup::schedule::{self, UnitDestination};
 use crate::data::backup::{self, BackupOptions, typos};
 use crate::error::CommandError;
