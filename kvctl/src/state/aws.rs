@@ -64,7 +64,7 @@ pub(crate) struct Rollout {
     pub(crate) nodes: BTreeSet<NodeName>,
 }
 
-/// What `up --repair-only` must know of earlier commands.
+/// The record of earlier commands that `up --repair-only` needs.
 ///
 /// A terminated instance looks the same whether it has failed or `down` has begun. A missing target looks the same
 /// whether a repair has stopped or the node is out for maintenance.

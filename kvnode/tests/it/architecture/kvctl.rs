@@ -198,7 +198,7 @@ const AWS: ImportRules = &[
 /// The modules that act on nodes and machines. Their callers decide what to do and what to show.
 const MECHANISMS: &[&str] = &["aws::control", "aws::terraform", "hosts::control", "local::control", "nodes", "tools"];
 
-/// What a mechanism may import besides other mechanisms and pure modules. It knows no terminal and no session.
+/// The modules that a mechanism may import besides other mechanisms and pure modules. None prints or has a session.
 const BELOW_MECHANISMS: &[&str] = &[
     "error",
     "exit_code",
