@@ -186,12 +186,19 @@ def assert_image_of(chart: Path) -> None:
     assert version in kvctl("--version")
 
 
+def token_lines() -> list[str]:
+    """Returns the lines of the nodes' token file below its header, which names the format."""
+    return read_secret("kv-tokens")["tokens"].splitlines()[1:]
+
+
 @contextmanager
 def same_installation() -> Iterator[None]:
     """Checks that a planned change keeps the objects, and so the address and the volumes, and also the credentials."""
 
     def identity() -> Object:
-        secrets = {name: read_secret(name) for name in ("kv-tls", "kv-gossip", "kv-tokens")}
+        secrets: Object = {name: read_secret(name) for name in ("kv-tls", "kv-gossip")}
+        # Release 0.8.0 writes the line of a token with a prefix behind a mark.
+        secrets["kv-tokens"] = [line.removeprefix("# ") for line in token_lines()]
         return versions("services,statefulsets,pvc,secrets", "uid") | secrets | {"id": fetch("/v1/ring")["cluster"]}
 
     await_healthy()
@@ -278,6 +285,7 @@ def upgrade_dependency_from_last_release() -> None:
     with same_installation():
         helm("upgrade", "kv", make_parent(RUN, {"kvstore": VALUES}), "--wait")
         assert_image_of(CHART)
+    assert [line for line in token_lines() if line.startswith("#")] == []
     parent = make_parent(RUN, {"kvstore": VALUES, "cache": VALUES | {"fullnameOverride": "cache"}})
     with planned():
         helm("upgrade", "kv", parent, "--wait")
