@@ -1,7 +1,7 @@
 //! `kvctl top`: its flags, and the rendering of one observation.
 //!
-//! `lifecycle::health::top` collects the data. On a terminal, each frame replaces the previous one and fits the terminal's width.
-//! Otherwise frames are appended and fit 80 columns.
+//! `lifecycle::health::top` collects the data. On a terminal, each frame replaces the previous one and fits the
+//! terminal's width. Otherwise frames are appended and fit 80 columns.
 
 use std::time::Duration;
 
