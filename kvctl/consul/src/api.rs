@@ -96,9 +96,8 @@ impl Api {
             }
             Operation::Write { key, write } => response::json(&self.write(client, &key, &write).await?),
             Operation::Transaction { key, steps } => {
-                let outcome = with_deadline(engine.transact(client, &key, &steps)).await;
-                self.queries.note_change(|subject| subject.includes(&key));
-                response::transaction(&key, &steps, outcome?)
+                let outcome = with_deadline(engine.transact(client, &key, &steps)).await?;
+                response::transaction(&key, &steps, outcome)
             }
             Operation::DeletePrefix(prefix) => {
                 self.delete_prefix(client, &prefix).await?;
@@ -117,9 +116,7 @@ impl Api {
                 }
             }
             Operation::DestroySession(id) => {
-                let destroyed = with_deadline(engine.destroy_session(client, id)).await;
-                self.queries.note_change(|_| true);
-                destroyed.map_err(Failure::on_sessions)?;
+                with_deadline(engine.destroy_session(client, id)).await.map_err(Failure::on_sessions)?;
                 response::json(&true)
             }
             Operation::SessionInfo(id) => response::session(id, with_deadline(engine.session_info(client, id)).await?),
@@ -127,9 +124,7 @@ impl Api {
     }
 
     async fn write(&self, client: &Client, key: &[u8], write: &Write) -> Result<bool, Failure> {
-        let result = with_deadline(self.engine.write(client, key, write)).await;
-        self.queries.note_change(|subject| subject.includes(key));
-        result
+        with_deadline(self.engine.write(client, key, write)).await
     }
 
     /// Deletes the keys one by one, each with its own deadline, so that every one keeps its lock delay.

@@ -4,7 +4,8 @@
 //! subject from a quorum, once for all of them. It also reads on a timer, because the end of a session changes no
 //! watched key, and because a holder that is cut off must get an error instead of silence.
 //!
-//! A query that comes with an old index gets the task's latest read too, unless that may be out of date.
+//! A query is answered only from a read that began after the query arrived. An earlier read can lack a write through
+//! another proxy, whose event is still on its way. Queries that arrive together share the next read.
 
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
@@ -43,8 +44,6 @@ struct SharedRead {
 struct Watch {
     /// The latest read, or `None` before the first. The receivers are the queries.
     reads: watch::Sender<Option<SharedRead>>,
-    /// The time of the last event, or of the last write through this proxy, whose event may still be on its way.
-    changed_at: Mutex<Instant>,
     read_now: Notify,
 }
 
@@ -92,7 +91,7 @@ impl BlockingQueries {
             return self.read(&caller.client, subject).await;
         }
 
-        let deadline = clock::monotonic_now() + wait;
+        let arrived_at = clock::monotonic_now();
         let id = WatchId { token: caller.token, subject: subject.clone() };
         if let Some(_own_read) = self.begin_own_read(&id) {
             let snapshot = self.read(&caller.client, subject).await?;
@@ -103,10 +102,14 @@ impl BlockingQueries {
 
         let (watch, mut reads) = self.subscribe(id, &caller.client)?;
         let response = async {
-            match clock::until(deadline, watch.read_above(&mut reads, known)).await {
-                Some(result) => result,
-                None => watch.read_above(&mut reads, 0).await,
+            if let Some(result) = clock::until(arrived_at + wait, watch.read_above(&mut reads, known, arrived_at)).await
+            {
+                return result;
             }
+
+            // Nothing has changed, unless the proxy is cut off. Only a recent read distinguishes these cases.
+            let recently = arrived_at + wait.saturating_sub(SHORT_POLL);
+            watch.read_above(&mut reads, 0, recently).await
         };
         tokio::select! {
             result = response => result,
@@ -120,13 +123,6 @@ impl BlockingQueries {
         let is_working = |watch: &Arc<Watch>| watch.reads.borrow().as_ref().is_some_and(|read| read.result.is_ok());
         let is_alone = !self.watches.lock().get(id).is_some_and(is_working) && self.own_reads.lock().insert(id.clone());
         is_alone.then(|| OwnRead { queries: self, id })
-    }
-
-    /// Keeps later queries of the matching subjects from getting a read that lacks a write of this proxy.
-    pub(crate) fn note_change(&self, is_affected: impl Fn(&Subject) -> bool) {
-        for (_, watch) in self.watches.lock().iter().filter(|(id, _)| is_affected(&id.subject)) {
-            *watch.changed_at.lock() = clock::monotonic_now();
-        }
     }
 
     async fn read(&self, client: &Client, subject: &Subject) -> ReadResult {
@@ -145,7 +141,7 @@ impl BlockingQueries {
         }
 
         let (reads, receiver) = watch::channel(None);
-        let watch = Arc::new(Watch { reads, changed_at: Mutex::new(clock::monotonic_now()), read_now: Notify::new() });
+        let watch = Arc::new(Watch { reads, read_now: Notify::new() });
         watches.insert(id.clone(), Arc::clone(&watch));
         self.tasks.spawn("consul-watch", Arc::clone(self).run_watch(id, client.clone(), Arc::clone(&watch)));
         Ok((watch, receiver))
@@ -172,10 +168,10 @@ impl BlockingQueries {
         loop {
             match watching.next_event().await {
                 Ok(Event::Put(item) | Event::Delete(item)) if is_session(&item.key) => {}
-                Ok(_) => watch.signal_change(),
+                Ok(_) => watch.read_now.notify_one(),
                 // The read reports the failure if it has one too. Otherwise this polls until a node accepts the watch.
                 Err(_) => {
-                    watch.signal_change();
+                    watch.read_now.notify_one();
                     clock::sleep(SHORT_POLL).await;
                 }
             }
@@ -214,32 +210,22 @@ impl BlockingQueries {
 }
 
 impl Watch {
-    fn signal_change(&self) {
-        *self.changed_at.lock() = clock::monotonic_now();
-        self.read_now.notify_one();
-    }
-
-    /// Waits for an up-to-date read with an index above `known`, or for the next failed one.
-    async fn read_above(&self, reads: &mut Reads, known: u64) -> ReadResult {
-        let asked_at = clock::monotonic_now();
-        let changed_at = *self.changed_at.lock();
-        let is_up_to_date = |began: Instant| changed_at < began && asked_at < began + SHORT_POLL;
-
-        let mut is_new = false;
+    /// Waits for a read that began after `since`, and that has failed or has an index above `known`.
+    async fn read_above(&self, reads: &mut Reads, known: u64, since: Instant) -> ReadResult {
+        let mut has_requested_read = false;
         loop {
             let latest = reads.borrow_and_update().clone();
-            match latest {
-                Some(SharedRead { result: Ok(snapshot), began }) if snapshot.index > known => {
-                    if is_up_to_date(began) {
-                        return Ok(snapshot);
-                    }
+            if let Some(SharedRead { began, result }) = latest {
+                let has_changed = result.as_ref().is_ok_and(|snapshot| snapshot.index > known);
+                if began > since && (has_changed || result.is_err()) {
+                    return result;
+                }
+                if has_changed && !has_requested_read {
+                    has_requested_read = true;
                     self.read_now.notify_one();
                 }
-                // A failure from before the query does not count.
-                Some(SharedRead { result: Err(failure), .. }) if is_new => return Err(failure),
-                _ => {}
             }
-            is_new = reads.changed().await.is_ok();
+            reads.changed().await.expect("invariant: the watch owns the sender of its reads");
         }
     }
 }

@@ -42,10 +42,14 @@ impl ConsulClient {
         finish(self.begin(line, body))
     }
 
+    fn index_of(&self, target: &str) -> String {
+        let head = self.send(&format!("GET /v1/kv/{target}"), "").head;
+        head.lines().find_map(|line| line.strip_prefix("X-Consul-Index: ")).expect("an index").to_owned()
+    }
+
     /// Begins a query that blocks at the key's present index.
     fn block_on(&self, key: &str) -> TcpStream {
-        let head = self.send(&format!("GET /v1/kv/{key}"), "").head;
-        let index = head.lines().find_map(|line| line.strip_prefix("X-Consul-Index: ")).expect("an index");
+        let index = self.index_of(key);
         let query = self.begin(&format!("GET /v1/kv/{key}?raw&index={index}"), "");
         // The proxy accepts connections in order, so it has the query once this is answered.
         self.send(&format!("GET /v1/kv/{key}"), "");
@@ -93,9 +97,9 @@ fn check_transactions(writer: &ConsulClient) {
 }
 
 /// Returns the proxy and its address.
-fn start_proxy(local: &LocalTestCluster) -> (BackgroundKvctl, String) {
+fn start_proxy(local: &LocalTestCluster, log: &str) -> (BackgroundKvctl, String) {
     let mut command = local.command("consul-proxy --port 0 --sessions app/sessions/");
-    let proxy = BackgroundKvctl::spawn(&mut command, local.path("proxy.log"), TIMEOUT);
+    let proxy = BackgroundKvctl::spawn(&mut command, local.path(log), TIMEOUT);
     eventually("the proxy listens", || proxy.output().contains("CONSUL_HTTP_TOKEN"));
     let output = proxy.output();
     let address = output.lines().next().and_then(|line| line.strip_prefix("export CONSUL_HTTP_ADDR=")).expect("first");
@@ -103,9 +107,41 @@ fn start_proxy(local: &LocalTestCluster) -> (BackgroundKvctl, String) {
 }
 
 #[test]
+fn blocking_query_with_an_old_index_shows_what_another_proxy_has_acknowledged() {
+    let local = LocalTestCluster::started();
+    let proxies = ["writer.log", "reader.log"].map(|log| start_proxy(&local, log));
+    let [writer, reader] =
+        proxies.each_ref().map(|(_, address)| ConsulClient { address: address.clone(), token: local.credentials().2 });
+
+    for target in ["app/leader?", "app/l?recurse&"] {
+        writer.send("PUT /v1/kv/app/leader", "");
+        let old_index = reader.index_of(target);
+        // A query that waits makes the proxy watch the target, so that the later queries share its reads.
+        assert_eq!(reader.send(&format!("GET /v1/kv/{target}index={old_index}&wait=10ms"), "").status, 200);
+        let late_query = || {
+            let reply = reader.send(&format!("GET /v1/kv/{target}index={old_index}"), "");
+            serde_json::from_str::<Value>(&reply.body).expect("JSON")[0].take()
+        };
+
+        for number in 1..=10 {
+            let session = writer.create_session();
+            assert_eq!(writer.send(&format!("PUT /v1/kv/app/leader?flags={number}"), "").body, "true");
+            assert_eq!(late_query()["Flags"], number, "{target}");
+
+            let acquire = format!("PUT /v1/kv/app/leader?acquire={session}");
+            eventually("the lock is free", || writer.send(&acquire, "").body == "true");
+            assert_eq!(late_query()["Session"], *session, "{target}");
+
+            assert_eq!(writer.send(&format!("PUT /v1/session/destroy/{session}"), "").body, "true");
+            assert_eq!(late_query()["Session"], Value::Null, "{target}");
+        }
+    }
+}
+
+#[test]
 fn restore_and_import_move_no_lock() {
     let local = LocalTestCluster::started();
-    let (_proxy, address) = start_proxy(&local);
+    let (_proxy, address) = start_proxy(&local, "proxy.log");
     let consul = ConsulClient { address, token: local.credentials().2 };
     let put = |target: String, value| assert_eq!(consul.send(&format!("PUT /v1/kv/app/{target}"), value).body, "true");
     let entry =
@@ -149,7 +185,7 @@ fn consul_proxy_serves_native_keys_with_the_token_of_each_request() {
         .map(|token| local.succeeds(&format!("-q token create {token}")).trim().to_owned());
     local.succeeds("cluster down");
 
-    let (mut proxy, address) = start_proxy(&local);
+    let (mut proxy, address) = start_proxy(&local, "proxy.log");
     let client = |token: &str| ConsulClient { address: address.clone(), token: token.to_owned() };
     let [writer, reader] = tokens.each_ref().map(|token| client(token));
 
