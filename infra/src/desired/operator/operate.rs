@@ -165,8 +165,8 @@ pub(super) fn shared_secrets(scope: &PolicyScope<'_>) -> Vec<Statement> {
             .condensed_to("secretsmanager:*"),
     ];
 
-    // `kvctl cluster share` may also need a customer's KMS key, and the SSM parameters in which release 0.3.0 stored
-    // the secrets.
+    // `kvctl cluster share` may also need a customer's KMS key, and moves the secrets that earlier releases stored
+    // in SSM parameters.
     if scope.shared {
         let parameters = scope.regional_arn("ssm", &format!("parameter{}/*", scope.network.shared_path()));
         // `share --kms-key` takes any key or alias, so the key is limited by what it encrypts.
@@ -177,9 +177,9 @@ pub(super) fn shared_secrets(scope: &PolicyScope<'_>) -> Vec<Statement> {
                 secrets,
             ),
             Statement::new("UseSharedParameters", [&parameters])
-                .allow("ssm", "DeleteParameter GetParameter PutParameter")
+                .allow("ssm", "DeleteParameter GetParameter")
                 .condensed_to("ssm:*"),
-            Statement::new("EncryptSharedParameters", ["*"]).allow("kms", "Decrypt Encrypt").when(
+            Statement::new("DecryptSharedParameters", ["*"]).allow("kms", "Decrypt").when(
                 "StringLike",
                 "kms:EncryptionContext:PARAMETER_ARN",
                 parameters,

@@ -1,4 +1,4 @@
-//! The files of a state directory that another operator needs, and the document in which 0.3.0 shared them.
+//! The files of a state directory that another operator needs, and the document that shared them in Parameter Store.
 //!
 //! Machine-specific items are left out: the credentials profile, locks, journals and the Terraform workspace. A
 //! document can name only files from a fixed list, so it cannot write elsewhere.
@@ -6,9 +6,9 @@
 use certificates::write_private;
 use infra::network::{ExistingResources, NetworkSpec};
 use infra::provider::aws::Secret;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use super::record::{ClusterConfig, StateFiles};
+use super::record::StateFiles;
 use crate::aws::account::connection::RETIRED_FILE;
 use crate::aws::target::NODE_SETTINGS_FILE;
 use crate::context::AwsEngine;
@@ -21,7 +21,7 @@ use crate::tools::embedded;
 const SHARED_FILES: &[&str] = &["keyring", "tokens", "admin.token", UNDELIVERED_FILE];
 /// The files that hold no secret.
 const PUBLIC_FILES: &[&str] = &[RETIRED_FILE, TRANSITION_FILE, DAEMON_FILE, NODE_SETTINGS_FILE, JOBS_PENDING_FILE];
-/// The public files that 0.3.0 accepts in a [`StateBundle`].
+/// The public files in a [`StateBundle`].
 const BUNDLED_PUBLIC_FILES: &[&str] = &[RETIRED_FILE, TRANSITION_FILE];
 /// The name of the token list as a file, as a parameter, and as an undelivered item.
 pub(super) const TOKENS: &str = "tokens";
@@ -104,34 +104,23 @@ fn is_bundled(name: &str) -> bool {
     BUNDLED_PUBLIC_FILES.contains(&name) || FileSet::Secret.contains(name)
 }
 
-/// A cluster's state as 0.3.0 shared it. It holds secrets, so it does not implement `Debug`.
-#[derive(Serialize, Deserialize)]
+/// A cluster's state as releases up to 0.9.0 shared it in Parameter Store. It holds secrets, so it has no `Debug`.
+#[derive(Deserialize)]
 pub(super) struct StateBundle {
     pub(super) network: NetworkSpec,
-    #[serde(default, skip_serializing_if = "ExistingResources::is_empty")]
+    #[serde(default)]
     pub(super) existing: ExistingResources,
     pub(super) engine: AwsEngine,
-    /// The KMS key with which every operator encrypts the bundle.
+    /// The KMS key that encrypts the bundle.
     pub(super) key: Option<String>,
     pub(super) files: StateFiles,
 }
 
 impl StateBundle {
-    pub(super) fn new(config: &ClusterConfig, dir: &ClusterDir, key: Option<String>) -> Result<Self, CommandError> {
-        let ClusterConfig { network, existing, engine, mut files, .. } = config.clone();
-        files.retain(|name, _| is_bundled(name));
-        files.extend(FileSet::Secret.read(dir)?);
-        Ok(Self { network, existing, engine, key, files })
-    }
-
     pub(super) fn parse(text: &Secret) -> Option<Self> {
         serde_json::from_str::<Self>(text.expose())
             .ok()
             .filter(|bundle| bundle.files.keys().all(|name| is_bundled(name)))
-    }
-
-    pub(super) fn to_json(&self) -> Secret {
-        Secret::new(serde_json::to_string(self).expect("invariant: plain structs serialize"))
     }
 }
 
@@ -142,18 +131,9 @@ mod tests {
     #[test]
     fn parse_rejects_files_outside_the_shared_list() {
         let is_read = |name: &str| {
-            let files = [(name.to_owned(), String::new())].into();
-            StateBundle::parse(
-                &StateBundle {
-                    network: NetworkSpec::default(),
-                    existing: ExistingResources::default(),
-                    engine: AwsEngine::Sdk,
-                    key: None,
-                    files,
-                }
-                .to_json(),
-            )
-            .is_some()
+            let bundle =
+                serde_json::json!({ "network": NetworkSpec::default(), "engine": "sdk", "files": { name: "" } });
+            StateBundle::parse(&Secret::new(bundle.to_string())).is_some()
         };
         assert_eq!(["tokens", "certs/a1-key.pem"].map(is_read), [true; 2]);
         assert_eq!(["../tokens", "certs/../../ca.pem", "/ca.pem", "terraform/main.tf"].map(is_read), [false; 4]);

@@ -53,7 +53,7 @@ impl CachedVersions {
     }
 }
 
-/// For a cluster that 0.3.0 shared in Parameter Store: the revision that the directory has seen, and its KMS key.
+/// For a cluster that is shared in Parameter Store: the revision that the directory has seen, and its KMS key.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ParameterRevision {
     pub(super) revision: String,

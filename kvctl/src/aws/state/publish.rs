@@ -3,17 +3,16 @@
 //! Each write happens under the lock. The specification and the secrets change in one write, so an interrupted command
 //! leaves either the old state or the new one.
 //!
-//! Shared secrets are kept in the cluster's record in S3, encrypted with a data key from Secrets Manager. kvctl 0.3.0
-//! knows only an older way to share them: a copy in Parameter Store.
+//! Shared secrets are kept in the cluster's record in S3, encrypted with a data key from Secrets Manager. Secrets that an
+//! earlier release shared in Parameter Store are never written there again, so they must move before they can change.
 
-use infra::provider::aws::{Secret, SharedStateStore};
+use infra::provider::aws::Secret;
 use infra::provider::{CloudFailure, FailureClass};
 
-use super::bundle::{FileSet, MOVED_NOTICE, StateBundle, undelivered_tokens};
-use super::cache::{self, CachedVersions, ParameterRevision, REVISION_FILE};
+use super::bundle::{FileSet, undelivered_tokens};
+use super::cache::{self, CachedVersions, REVISION_FILE};
 use super::record::{ClusterConfig, DataKey, EncryptedSecrets, StateFiles, digest, encrypt};
 use super::remote::{LockStatus, POLICY_HINT, RemoteState};
-use crate::aws::account::state_dir::save_json;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::state::secrets;
@@ -23,7 +22,12 @@ impl RemoteState {
     /// Publishes the directory's changes. A directory without a saved specification has nothing to publish.
     pub(super) async fn publish(&mut self) -> Result<(), CommandError> {
         let Some(config) = self.local_config()? else { return Ok(()) };
-        Box::pin(self.publish_shared_parameters(&config)).await?;
+        if let Some(copy) = &self.parameter_store_copy
+            && copy.secrets != FileSet::Secret.read(&self.target.dir)?
+        {
+            return Err(self.unmoved_secrets_error());
+        }
+
         let changed_secrets = self.changed_secrets()?;
         let is_config_published = self.record.config.as_ref().map(digest) == Some(digest(&config));
         if changed_secrets.is_none() && is_config_published {
@@ -106,37 +110,15 @@ impl RemoteState {
         if secret_files.is_some() { self.mark_secrets_current() } else { Ok(()) }
     }
 
-    /// Updates the copy in Parameter Store, if the cluster is shared there and the directory has changed.
-    async fn publish_shared_parameters(&mut self, config: &ClusterConfig) -> Result<(), CommandError> {
-        let Some(copy) = &self.parameter_store_copy else { return Ok(()) };
-        let seen_revision = copy.revision.clone();
-        let kms_key = copy.key.clone();
-        let text = StateBundle::new(config, &self.target.dir, kms_key.clone())?.to_json();
-        let next = ParameterRevision { revision: SharedStateStore::revision(&text), key: kms_key.clone() };
-        if next.revision == seen_revision {
-            return Ok(());
-        }
-
-        // Sharing a directory that has lost a secret would take it from the other operators too.
-        self.require_all_secrets()?;
-        self.lock().await?;
-        self.refuse_concurrent_write(&seen_revision, &next.revision).await?;
-
-        self.parameter_store().write(&text, kms_key.as_deref()).await.map_err(|failure| self.call_error(&failure))?;
-        save_json(&self.target.dir, REVISION_FILE, &next)?;
-        self.parameter_store_copy = Some(next);
-        Ok(())
-    }
-
-    /// Fails if the copy in Parameter Store has neither of these revisions. The lock does not rule that out, because
-    /// kvctl 0.3.0 writes without it.
-    async fn refuse_concurrent_write(&self, seen_revision: &str, next_revision: &str) -> Result<(), CommandError> {
-        let stored_revision = self.parameter_store().current().await.map_err(|failure| self.call_error(&failure))?;
-        if stored_revision.is_some_and(|stored| stored != seen_revision && stored != next_revision) {
-            let message = format!("an operator with kvctl 0.3.0 has changed {} at the same time", self.target.name);
-            return Err(CommandError::new(Exit::Partial, message).hint("run the command again"));
-        }
-        Ok(())
+    /// Refuses a change of secrets that are shared in Parameter Store. Other operators would keep fetching the old ones.
+    pub(super) fn unmoved_secrets_error(&self) -> CommandError {
+        let name = &self.target.name;
+        CommandError::new(
+            Exit::Refused,
+            format!("the secrets of {name} cannot be changed while they are in Parameter Store"),
+        )
+        .hint("to move them to the cluster's state, encrypted: kvctl cluster share")
+        .hint("to keep them only on this machine: kvctl cluster share --stop")
     }
 
     /// Shares the secrets under a new data key. The inner error says that Secrets Manager did not take the key.
@@ -151,7 +133,7 @@ impl RemoteState {
         // The KMS key protects the data key in Secrets Manager. By default it stays the one that was used before.
         let kms_key = kms_key
             .or_else(|| self.record.secrets.as_ref()?.kms_key.clone())
-            .or_else(|| self.parameter_store_copy.as_ref()?.key.clone());
+            .or_else(|| self.parameter_store_copy.as_ref()?.kms_key.clone());
 
         let (key_name, data_key) = match self.create_data_key(kms_key.as_deref()).await? {
             Ok(created) => created,
@@ -166,8 +148,7 @@ impl RemoteState {
         self.parameter_store_copy = None;
 
         self.delete_unused_keys().await?;
-        Box::pin(self.replace_parameter_copy_with_notice()).await?;
-        self.forget_parameter_revision()?;
+        self.delete_parameter_store_copy().await?;
         Ok(Ok(()))
     }
 
@@ -195,22 +176,6 @@ impl RemoteState {
         Ok(Ok((key_name, data_key)))
     }
 
-    /// Shares the secrets in Parameter Store, or updates them there.
-    pub(super) async fn share_as_parameters(&mut self, kms_key: Option<String>) -> Result<(), CommandError> {
-        if self.local_config()?.is_none() {
-            let message = format!("this machine has no specification of {}", self.target.name);
-            return Err(CommandError::failed(message).hint("run this first: kvctl cluster up"));
-        }
-
-        // `publish` updates only a known copy that is outdated. An empty revision makes it write the first one.
-        let unwritten = ParameterRevision { revision: String::new(), key: None };
-        let copy = self.parameter_store_copy.get_or_insert(unwritten);
-        if kms_key.is_some() {
-            copy.key = kms_key;
-        }
-        Box::pin(self.publish()).await
-    }
-
     /// Deletes the shared secrets from the record and from Parameter Store. Their data keys are deleted too, so the
     /// secrets in old versions of the record can no longer be decrypted.
     pub(super) async fn stop_sharing(&mut self) -> Result<(), CommandError> {
@@ -226,8 +191,7 @@ impl RemoteState {
             self.lock().await?;
         }
         self.delete_unused_keys().await?;
-        Box::pin(self.parameter_store().withdraw()).await.map_err(|failure| self.call_error(&failure))?;
-        self.forget_parameter_revision()
+        self.delete_parameter_store_copy().await
     }
 
     fn key_prefix(&self) -> String {
@@ -250,20 +214,9 @@ impl RemoteState {
         self.write(|record| record.key_names = used).await
     }
 
-    /// Overwrites the copy in Parameter Store, if there is one, with a notice that the secrets have moved. If the copy
-    /// were deleted, a colleague's kvctl 0.3.0 would conclude that sharing has stopped, and keep using its old tokens.
-    async fn replace_parameter_copy_with_notice(&self) -> Result<(), CommandError> {
-        let store = self.parameter_store();
-        let failed = |failure| self.call_error(&failure);
-        if store.exists().await.map_err(failed)? {
-            let kms_key = None;
-            store.write(&Secret::new(MOVED_NOTICE.to_owned()), kms_key).await.map_err(failed)?;
-        }
-        Ok(())
-    }
-
-    /// Deletes the local file that says which revision of the copy in Parameter Store this directory has seen.
-    fn forget_parameter_revision(&self) -> Result<(), CommandError> {
+    /// Deletes the copy in Parameter Store, and the local file that says which revision of it this directory has seen.
+    async fn delete_parameter_store_copy(&self) -> Result<(), CommandError> {
+        Box::pin(self.parameter_store().withdraw()).await.map_err(|failure| self.call_error(&failure))?;
         Ok(embedded::remove(&self.target.dir.root().join(REVISION_FILE))?)
     }
 }

@@ -1,7 +1,7 @@
 //! Brings the state directory up to date from AWS. Nothing in AWS is changed.
 //!
-//! Shared secrets come from the cluster's record in S3, or from a bundle in Parameter Store, which is how kvctl 0.3.0
-//! shares them. Without sharing, the parameters that the nodes read supply everything but the CA's key and the admin
+//! Shared secrets come from the cluster's record in S3, or from a bundle that an earlier release left in Parameter
+//! Store. Without sharing, the parameters that the nodes read supply everything but the CA's key and the admin
 //! token. Local secrets that AWS never had are saved before they are replaced.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use kvnode_runtime::clock;
 use super::bundle::{self, CA_FILE, FileSet, MOVED_NOTICE, StateBundle, TOKENS};
 use super::cache::{self, CachedVersions, ParameterRevision, REVISION_FILE};
 use super::record::{ClusterConfig, EncryptedSecrets, StateFiles, decrypt, digest};
-use super::remote::RemoteState;
+use super::remote::{ParameterStoreCopy, RemoteState};
 use crate::aws::account::connection::{AwsTarget, resolve};
 use crate::aws::account::daemon_record;
 use crate::aws::account::state_dir::{self, save_json};
@@ -31,8 +31,6 @@ use crate::tools::embedded;
 /// How long a command that also works from the cache waits for AWS.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(15);
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(250);
-/// The wait before a differing token list is read again, in case the first read missed a recent write.
-const REREAD_DELAY: Duration = Duration::from_secs(5);
 /// The parameters that every cluster has, whatever its nodes.
 const COMMON_PARAMETERS: [&str; 3] = ["ca.pem", "gossip-keyring", "tokens"];
 
@@ -278,9 +276,12 @@ impl RemoteState {
         Ok(())
     }
 
-    /// Updates the directory from the bundle in Parameter Store, and returns the bundle's revision. If no bundle is
-    /// available to this operator, it deletes the saved revision and returns `None`.
-    async fn pull_shared_parameters(&self, cached: &CachedVersions) -> Result<Option<ParameterRevision>, CommandError> {
+    /// Updates the directory from the bundle in Parameter Store. If no bundle is available to this operator, it deletes
+    /// the saved revision and returns `None`.
+    async fn pull_shared_parameters(
+        &self,
+        cached: &CachedVersions,
+    ) -> Result<Option<ParameterStoreCopy>, CommandError> {
         let target = &self.target;
         let last_fetched = load_json::<ParameterRevision>(&target.dir, REVISION_FILE)?;
         let was_fetched_before = last_fetched.is_some();
@@ -292,32 +293,29 @@ impl RemoteState {
             CommandError::failed(format!("{} cannot be read", target.network.shared_path()))
                 .hint("use the release of kvctl that shared it")
         })?;
+        let StateBundle { network, existing, engine, key, files } = shared;
+        let (public_files, secrets) = bundle::split(files, &target.dir)?;
 
-        let current = ParameterRevision { revision: SharedStateStore::revision(&text), key: shared.key.clone() };
+        let current = ParameterRevision { revision: SharedStateStore::revision(&text), key: key.clone() };
         let is_same_revision = last_fetched.is_some_and(|last| last.revision == current.revision);
         let is_up_to_date = is_same_revision && bundle::is_complete(&FileSet::Secret.read(&target.dir)?);
-        if is_up_to_date {
-            return Ok(Some(current));
+        if !is_up_to_date {
+            // Changes of the specification go only to the record, so the bundle's can be outdated.
+            if self.record.config.is_none() {
+                let endpoint = self.look_up_endpoint().await?;
+                let config = ClusterConfig { network, existing, engine, endpoint, files: public_files };
+                cache::write_config(&self.session, target, &self.connected.caller, &config)?;
+            }
+            self.replace_secrets(&secrets, cached)?;
+            save_json(&target.dir, REVISION_FILE, &current)?;
         }
-
-        self.save_bundle(shared, cached).await?;
-        save_json(&target.dir, REVISION_FILE, &current)?;
-        Ok(Some(current))
+        Ok(Some(ParameterStoreCopy { secrets, kms_key: key }))
     }
 
-    /// Writes the specification and the secrets of a bundle to the directory.
-    async fn save_bundle(&self, shared: StateBundle, cached: &CachedVersions) -> Result<(), CommandError> {
-        let Self { session, target, connected, .. } = self;
-        let StateBundle { network, existing, engine, files, .. } = shared;
-
-        // The bundle does not include the endpoint, so the load balancer is looked up.
-        let host = connected.cloud.balancer_host(&target.network.name("alb")).await;
-        let endpoint = host.map_err(|failure| self.call_error(&failure))?.map(|host| target.endpoint(&host));
-
-        let (public_files, secrets) = bundle::split(files, &target.dir)?;
-        let config = ClusterConfig { network, existing, engine, endpoint, files: public_files };
-        cache::write_config(session, target, &connected.caller, &config)?;
-        self.replace_secrets(&secrets, cached)
+    /// Returns the endpoint of the load balancer, which a bundle does not include.
+    async fn look_up_endpoint(&self) -> Result<Option<String>, CommandError> {
+        let host = self.connected.cloud.balancer_host(&self.target.network.name("alb")).await;
+        Ok(host.map_err(|failure| self.call_error(&failure))?.map(|host| self.target.endpoint(&host)))
     }
 
     /// Reads the bundle from Parameter Store. Returns `None` if there is none, or if access is denied and this
@@ -334,7 +332,7 @@ impl RemoteState {
             text => text.map_err(|failure| self.call_error(&failure))?,
         };
 
-        // A notice takes the place of secrets that have moved to the record.
+        // Releases up to 0.9.0 left a notice in the place of secrets that had moved to the record.
         Ok(text.filter(|text| text.expose() != MOVED_NOTICE))
     }
 
@@ -351,8 +349,7 @@ impl RemoteState {
         }
 
         if self.is_current(&local, cached) && local.contains_key(CA_FILE) {
-            // Release 0.3.0 may have changed the tokens without updating the record.
-            return self.pull_tokens(local, cached).await;
+            return Ok(());
         }
 
         let Some(fetched) = self.read_node_parameters().await? else {
@@ -412,28 +409,6 @@ impl RemoteState {
     async fn read_tokens_parameter(&self) -> Result<Option<String>, CommandError> {
         let value = Box::pin(self.clients().read_parameter(&self.target.network.parameter(TOKENS))).await;
         Ok(value.map_err(|failure| self.call_error(&failure))?.map(|list| list.expose().to_owned()))
-    }
-
-    /// Saves the local secrets `files` with the token list from the nodes' parameter, if that differs. The record does
-    /// not show every change of the list, because kvctl 0.3.0 writes only the parameter.
-    async fn pull_tokens(&self, mut files: StateFiles, cached: &CachedVersions) -> Result<(), CommandError> {
-        // A local list that has not reached every node yet is the newer one.
-        if bundle::undelivered_tokens(&files).is_some() {
-            return Ok(());
-        }
-        let Some(remote) = self.read_tokens_parameter().await? else { return Ok(()) };
-        if files.get(TOKENS).is_some_and(|local| local.trim() == remote.trim()) {
-            return Ok(());
-        }
-
-        // Parameter Store may still return the old list just after a write. A differing list is therefore read again
-        // before it overwrites the local one. An equal list overwrites nothing, so one read was enough above.
-        let test_speedup = self.session.settings.aws.haste;
-        clock::sleep(REREAD_DELAY.div_f64(test_speedup)).await;
-        if let Some(list) = self.read_tokens_parameter().await? {
-            files.insert(TOKENS.to_owned(), list);
-        }
-        self.replace_secrets(&files, cached)
     }
 
     /// Marks the token list in `files` as undelivered, if another machine has not finished sending it to the nodes.

@@ -11,8 +11,7 @@ use infra::resource::{CLUSTER_TAG, ROLE_TAG, Tags};
 use infra::terraform::StateBackend;
 use kvnode_runtime::clock;
 
-use super::cache::ParameterRevision;
-use super::record::{DataKey, LOCK_LIFETIME, StateLock, StateRecord, digest};
+use super::record::{DataKey, LOCK_LIFETIME, StateFiles, StateLock, StateRecord, digest};
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::failure::{self, CommandStage};
 use crate::aws::account::state_dir::save_json;
@@ -38,8 +37,14 @@ pub(super) enum LockStatus {
     Held,
     /// Another operator has taken the lock over.
     Lost,
-    /// This identity may not create the bucket, so the command runs without lock and record, as in 0.3.0.
+    /// This identity may not create the bucket, so the command runs without lock and record.
     Unavailable,
+}
+
+/// The secrets that an earlier release shared in Parameter Store.
+pub(super) struct ParameterStoreCopy {
+    pub(super) secrets: StateFiles,
+    pub(super) kms_key: Option<String>,
 }
 
 /// One command's view of a cluster's state in AWS.
@@ -53,8 +58,7 @@ pub(super) struct RemoteState {
     pub(super) has_bucket: bool,
     /// Whether the directory's secrets are current. Otherwise they must not be published.
     pub(super) has_current_secrets: bool,
-    /// Set if the secrets are shared in Parameter Store, as 0.3.0 did it.
-    pub(super) parameter_store_copy: Option<ParameterRevision>,
+    pub(super) parameter_store_copy: Option<ParameterStoreCopy>,
     pub(super) data_key: Option<DataKey>,
     etag: Option<String>,
     /// Whether the last write failed because S3 did not find the record. The lock's renewal may have made that write.

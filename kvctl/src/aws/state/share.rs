@@ -1,9 +1,8 @@
 //! `kvctl cluster share`: stores a cluster's secrets in AWS, fetches them, or deletes them there.
 //!
-//! Sharing again replaces the data key, and moves secrets that 0.3.0 shared out of Parameter Store. An identity
-//! with the policy of 0.3.0 may not use Secrets Manager, and shares as that release did.
+//! Sharing again replaces the data key, and moves the secrets that an earlier release shared out of Parameter Store.
 
-use infra::provider::{CloudFailure, FailureClass};
+use infra::provider::FailureClass;
 
 use super::cache::{self, CachedVersions};
 use super::pull::SecretUse;
@@ -52,49 +51,14 @@ async fn share(remote: &mut RemoteState, kms_key: Option<String>) -> Result<Stri
     remote.pull(SecretUse::All).await?;
     remote.require_all_secrets()?;
     let name = remote.target.name.to_string();
-    if remote.parameter_store_copy.is_some() {
-        remote.session.ui.warn("warning: afterwards, colleagues need this release of kvctl and its IAM policy");
-    }
     let what = format!("This gives the CA key and the admin token to anyone who can read the secrets {name}.shared/*");
     remote.session.ui.confirm(&what, &name)?;
 
-    let key_creation = remote.share(kms_key.clone()).await?;
-    if let Err(failure) = key_creation {
-        // Without access to Secrets Manager, Parameter Store is used, unless the record already holds the secrets.
-        if failure.class == FailureClass::Denied && remote.record.secrets.is_none() {
-            return Box::pin(share_in_parameter_store(remote, kms_key, &failure)).await;
-        }
-        return Err(remote.call_error(&failure));
-    }
+    remote.share(kms_key).await?.map_err(|failure| remote.call_error(&failure))?;
     Ok(format!(
         "{name} is shared in {}, with its key in Secrets Manager.\n  policy of the operators' role    kvctl aws policy \
          --shared\n  on a colleague's machine         kvctl cluster share --fetch -f cluster.yaml",
         remote.store.url()
-    ))
-}
-
-/// Shares the secrets in Parameter Store after Secrets Manager's `denial`, and returns the message for the operator.
-async fn share_in_parameter_store(
-    remote: &mut RemoteState,
-    kms_key: Option<String>,
-    denial: &CloudFailure,
-) -> Result<String, CommandError> {
-    let name = remote.target.name.to_string();
-    let path = remote.target.network.shared_path();
-    let risk = "where read-only roles may read them";
-    let is_new_risk = remote.parameter_store_copy.is_none();
-    if is_new_risk {
-        let what = format!("{} is not allowed, so the secrets go to Parameter Store, {risk}", denial.action);
-        remote.session.ui.confirm(&what, &name)?;
-    }
-    remote.share_as_parameters(kms_key).await?;
-    remote.session.ui.warn(format!(
-        "warning: {} is not allowed, so the secrets are in Parameter Store, {risk}\n         \
-         to move them, attach the output of `kvctl aws policy --shared` and run this command again",
-        denial.action
-    ));
-    Ok(format!(
-        "{name} is shared in {path}.\n  on a colleague's machine    kvctl cluster share --fetch -f cluster.yaml"
     ))
 }
 

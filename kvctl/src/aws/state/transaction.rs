@@ -94,11 +94,12 @@ async fn run_while_renewing_lock<T>(
 
 async fn publish_and_unlock(transaction: &Transaction) -> Result<(), CommandError> {
     let mut remote = transaction.remote.lock().await;
-    let published = match remote.status {
-        // A command that runs without a record in S3 may still have to update the copy in Parameter Store.
-        LockStatus::Held | LockStatus::Unavailable => Box::pin(remote.publish()).await,
-        LockStatus::NotHeld | LockStatus::Lost => Ok(()),
-    };
+    if remote.status != LockStatus::Held {
+        return Ok(());
+    }
+
+    let published = Box::pin(remote.publish()).await;
+    // The write may have found that the lock is lost.
     if remote.status == LockStatus::Held {
         remote.unlock().await;
     }
@@ -183,6 +184,9 @@ impl Transaction {
     /// Like [`Self::lock`], before a change of secrets. It first checks that they are current and can be published.
     pub(crate) async fn lock_secrets(&self) -> Result<(), CommandError> {
         let mut remote = self.remote.lock().await;
+        if remote.parameter_store_copy.is_some() {
+            return Err(remote.unmoved_secrets_error());
+        }
         if let Some(encrypted) = remote.record.secrets.clone() {
             // Publishing needs this key, so an unreadable one must fail the command before the secrets change.
             remote.read_data_key(&encrypted.key_name).await?;

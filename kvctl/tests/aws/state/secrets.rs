@@ -1,4 +1,4 @@
-//! Where the secrets are stored and who can read them, with and without sharing, and after 0.3.0.
+//! Where the secrets are stored and who can read them, with and without sharing, and in Parameter Store.
 //!
 //! An old copy of the state directory must never undo a change of tokens.
 
@@ -94,11 +94,7 @@ fn policy_of_0_3_0_gives_a_warning_and_an_unshared_cluster() {
     run_expecting_refusal(&bed, UP, Vec::new(), 0, &["to store them: kvctl cluster share"]);
     assert_old_copy_undoes_nothing(&bed);
 
-    // 0.3.0 revokes a token in the parameter alone.
-    let list = read_parameter(&bed, "/kvstore-dev/tokens");
-    let list: String = list.split_inclusive('\n').filter(|line| !line.contains("shop")).collect();
-    let request = json!({ "Name": "/kvstore-dev/tokens", "Value": list, "Type": "SecureString", "Overwrite": true });
-    bed.client().json("ssm", "AmazonSSM.PutParameter", &request).json();
+    bed.kvctl("token revoke shop").exits(0);
     bed.kvctl("token create later").exits(0);
     assert_eq!(delivered_tokens(&bed), ["kvctl", "later", "reports"]);
 
@@ -154,11 +150,12 @@ fn shared_parameters(bed: &AwsTestBed) -> String {
 
 #[test]
 #[ignore = "deep: aws"]
-fn cluster_shared_by_0_3_0_is_taken_over_and_migrated() {
+fn secrets_in_parameter_store_are_fetched_and_change_only_after_they_have_moved() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "share_secrets: false\n");
     bed.kvctl(UP).exits(0);
     share_as_0_3_0(&bed);
+    let shared = shared_parameters(&bed);
     write_spec(&bed, "");
     std::fs::write(bed.file("bin/kvnode"), "#!/bin/sh\n# a newer release\n").expect("written");
     let before = bed.inventory();
@@ -167,38 +164,35 @@ fn cluster_shared_by_0_3_0_is_taken_over_and_migrated() {
     let run = bed.kvctl("cluster up -f cluster.yaml");
     assert!(run.exits(0).stdout.contains("No changes") && run.stderr.contains("are in Parameter Store"), "{run}");
     assert!(before.missing_in(&bed.inventory()).iter().all(|name| name.contains(".shared/")));
-    assert_old_copy_undoes_nothing(&bed);
-    assert!(shared_parameters(&bed).contains("reports"), "0.3.0 still gets every change");
+
+    // A repair and a change of the specification need no new secret. Another machine gets the new specification.
+    terminate(&bed, &["b1"]);
+    write_spec(&bed, "tags: {Team: shop}\n");
+    bed.kvctl(UP).exits(0);
+    bed.kvctl("cluster share --fetch -f cluster.yaml --state-dir third").exits(0);
+    bed.kvctl("cluster plan --state-dir third").exits(0);
+
+    for line in ["token create app", "certs renew --yes"] {
+        run_expecting_refusal(&bed, line, Vec::new(), 13, &["in Parameter Store", "kvctl cluster share"]);
+    }
+    assert_eq!(shared_parameters(&bed), shared);
 
     bed.kvctl("cluster share --yes --state-dir second").exits(0);
-    assert_eq!(shared_parameters(&bed), "The shared state has moved. Use kvctl 0.4.0 or later.");
+    assert_eq!(shared_parameters(&bed), "");
     assert_eq!(list_secrets(&bed)[0]["KmsKeyId"], "alias/operators");
-    bed.kvctl("token revoke shop").exits(0);
-    assert_eq!(delivered_tokens(&bed), ["kvctl", "reports"]);
+    assert_old_copy_undoes_nothing(&bed);
     bed.kvctl(DOWN).exits(0);
-    assert_eq!((stored(&bed), shared_parameters(&bed)), ((false, 0), String::new()));
+    assert_eq!(stored(&bed), (false, 0));
 }
 
 #[test]
-fn share_uses_parameter_store_under_the_policy_of_0_3_0() {
+fn share_without_secrets_manager_stores_no_secret_in_parameter_store() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "share_secrets: false\n");
     bed.kvctl(UP).exits(0);
-    let mut policy: Value = serde_json::from_str(POLICY_OF_0_3_0).expect("JSON");
-    bed.client().enforce(OPERATOR_ACCESS_KEY, &policy);
-    bed.kvctl("cluster share --yes").exits(15);
+    bed.client().configure(&json!({ "denied": ["secretsmanager:CreateSecret"] }));
 
-    // What `kvctl aws policy --shared` added in 0.3.0.
-    let actions = ["ssm:GetParameter", "ssm:PutParameter", "ssm:DeleteParameter"];
-    let resource = "arn:aws:ssm:us-east-1:123456789012:parameter/kvstore-dev.shared/*";
-    let statement = json!({ "Effect": "Allow", "Action": actions, "Resource": resource });
-    policy["Statement"].as_array_mut().expect("a list").push(statement);
-    bed.client().enforce(OPERATOR_ACCESS_KEY, &policy);
-    for _ in 0..2 {
-        let run = bed.kvctl("cluster share --yes");
-        assert!(run.exits(0).stderr.contains("read-only roles may read them"), "{run}");
-    }
-    bed.kvctl(FETCH).exits(0);
-    let fetched = std::fs::read_to_string(bed.file("second/.aws/kvstore-dev/admin.token")).expect("fetched");
-    assert_eq!(fetched, read_state_file(&bed, "admin.token"));
+    let run = bed.kvctl("cluster share --yes");
+    assert!(run.exits(15).stderr.contains("CreateSecret"), "{run}");
+    assert_eq!((stored(&bed), shared_parameters(&bed)), ((true, 0), String::new()));
 }
