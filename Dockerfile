@@ -27,7 +27,7 @@ ENV KVCTL_ENDPOINT=https://localhost:8080
 ENV KVCTL_CA_FILE=/var/lib/kvnode/credentials/ca.pem
 ENV KVCTL_TOKEN_FILE=/var/lib/kvnode/credentials/admin.token
 LABEL org.opencontainers.image.title="kvnode"
-LABEL org.opencontainers.image.version="0.9.0"
+LABEL org.opencontainers.image.version="0.10.0"
 LABEL org.opencontainers.image.licenses="MIT OR Apache-2.0"
 ENTRYPOINT ["/usr/bin/kvnode"]
 CMD ["--container"]

@@ -13,7 +13,7 @@
 #   churn       sessions, locks and rate limits through a GC cycle       ~4   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{data,lifecycle,local,roll}
 #   walks       kvctl's advice after random faults: locally, on hosts, in AWS 12 kvctl/src/{aws,hosts,lifecycle,local,roll}
-#   upgrade     from 0.8.0 and back; its own tests and clients           10   kvnode, kvctl/src/data, wire and stored formats
+#   upgrade     from 0.9.0 and back; its own tests and clients           10   kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the long emulator tests        30   infra/src/provider/aws
 #   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/aws, infra/src/provider/aws
 #   terraform   Terraform's engine: up, down, adoption, interruptions   ~33   terraform, infra/src/terraform
@@ -27,7 +27,7 @@
 #   machines    user data on machines; hosts are added and replaced     ~27  infra/src/user_data, playbooks, kvctl/src/hosts
 #   hosts       patches, awkward hosts, Debian 13, other Ansible versions ~30 playbooks, kvctl/src/hosts
 #   whole-aws   a cluster's life on machines behind the emulated AWS     43   terraform/nodes, kvctl/src/aws
-#   takeover    a cluster that 0.8.0 created in the emulated AWS        ~12   terraform, kvctl/src/aws
+#   takeover    a cluster that 0.9.0 created in the emulated AWS        ~12   terraform, kvctl/src/aws
 #   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator

@@ -9,8 +9,8 @@
 # tests are then LEFT OUT, which is a failure with CI=true.
 set -eu
 cd "$(dirname "$0")/.."
-version=0.8.0
-released=c6673cf8346773547a674d0eb590e3d971466b55
+version=0.9.0
+released=35faf1c1642bc267c24949115d98871e665128b2
 folder=$PWD/target/previous/$version
 if ! git rev-parse --quiet --verify "$released^{commit}" >/dev/null; then
     echo "LEFT OUT: the tests with release $version, which this clone does not have (git fetch --unshallow)" >&2

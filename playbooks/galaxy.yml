@@ -2,7 +2,7 @@
 # The collection has the version and the changelog of kvstore.
 namespace: kvstore
 name: cluster
-version: 0.9.0
+version: 0.10.0
 readme: README.md
 authors: [The kvstore project]
 description: Sets up and maintains kvstore nodes on existing hosts

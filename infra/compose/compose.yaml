@@ -5,7 +5,7 @@
 name: kvstore
 
 x-container: &container
-  image: ${KVSTORE_IMAGE:-kvnode:0.9.0}
+  image: ${KVSTORE_IMAGE:-kvnode:0.10.0}
   # The file .env turns pulling off for the default image, which no registry has.
   pull_policy: ${KVSTORE_PULL_POLICY:-missing}
   read_only: true

@@ -399,7 +399,7 @@ mod tests {
         let lines: Vec<_> = text.lines().filter(|line| !line.starts_with("# TYPE")).filter(shown).collect();
         insta::assert_snapshot!(lines.join("\n"), @r#"
         # HELP kvnode_build Build and version information.
-        kvnode_build_info{version="0.9.0"} 1
+        kvnode_build_info{version="0.10.0"} 1
         # HELP kvnode_quorum_failures Operations that failed, by reason.
         kvnode_quorum_failures_total{op="get",reason="deadline"} 1
         # HELP kvnode_shed_requests Requests and connections refused at a limit.

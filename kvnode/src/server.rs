@@ -227,7 +227,7 @@ async fn run_with_store(
     let peer_identity = PeerIdentity { name: config.name.clone(), id: stored_identity.node };
     let claim = lineage::claim_node_id(&stored_identity, config.addresses.advertise_peer, &storage, batch_at_open)?;
     let trust = start::peer_trust(&loaded)?;
-    let local = Arc::new(LocalIdentity::new(peer_identity, None).authenticating(claim, Arc::clone(&trust)));
+    let local = Arc::new(LocalIdentity::new(peer_identity, None, claim).authenticating(Arc::clone(&trust)));
     let peer_tls = start::peer_tls(config, &loaded)?;
     let (node, gossip) = start::node(NodeStart {
         config,

@@ -7,7 +7,7 @@ include: [../compose.yaml]
 services:
   app:
     # Replace these four lines with your own image.
-    image: ${KVSTORE_IMAGE:-kvnode:0.9.0}
+    image: ${KVSTORE_IMAGE:-kvnode:0.10.0}
     pull_policy: never
     entrypoint: [kvctl]
     command: [kv, increment, visits]

@@ -6,7 +6,7 @@ name: ci
 
 services:
   kv:
-    image: ${KVSTORE_IMAGE:-kvnode:0.9.0}
+    image: ${KVSTORE_IMAGE:-kvnode:0.10.0}
     environment:
       KVNODE_CERTIFICATE_HOST: kv
       KVNODE_CLIENT_DIR: /var/lib/kvnode-client
@@ -18,7 +18,7 @@ services:
 
   tests:
     # Replace these three lines with your own image.
-    image: ${KVSTORE_IMAGE:-kvnode:0.9.0}
+    image: ${KVSTORE_IMAGE:-kvnode:0.10.0}
     entrypoint: [kvctl]
     command: [kv, increment, visits]
     user: "1000:1000"

@@ -119,8 +119,6 @@ template:
   command: [kvctl, __helm-hook, {{ last . }}]
   args:
     - {{ include "kvstore.argument" (toJson $release) }}
-    {{- /* The image of 0.8.0 needs it. */}}
-    - --with-reconciler
 {{- end }}
 
 {{/* Takes (list $ COMPONENTS). Jobs call the Kubernetes API and S3, whose addresses the chart cannot know. */}}

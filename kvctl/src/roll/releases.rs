@@ -23,7 +23,7 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 const RELEASE_MARK: &[u8] = b"<kvnode release ";
 const MAX_RELEASE_BYTES: usize = 32;
 /// The oldest release whose nodes this kvctl changes.
-const OLDEST_RELEASE: ReleaseSeries = ReleaseSeries { major: 0, minor: 8 };
+const OLDEST_RELEASE: ReleaseSeries = ReleaseSeries { major: 0, minor: 9 };
 
 /// The part of a version that decides which nodes can share a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -159,7 +159,7 @@ mod tests {
     fn only_a_skipped_release_is_refused() {
         for (running, target, first) in [
             (["0.8.0", "0.8.0"], "0.9.0", None),
-            (["0.9.0", "0.8.2"], "0.8.0", None),
+            (["0.10.0", "0.9.2"], "0.9.0", None),
             (["0.9.0", "0.8.0"], "0.10.0", Some("0.9")),
             (["0.8.0", "0.8.0"], "0.11.1-rc1", Some("0.9")),
             (["0.9.0", "0.9.0"], "0.7.0", Some("0.8")),
@@ -176,8 +176,8 @@ mod tests {
 
     #[test]
     fn binary_before_the_oldest_release_is_refused() {
-        let refusal = check_releases([("a1", "0.8.0")], "0.7.0").expect_err("too old").render();
-        assert!(refusal.contains("use the kvctl of release 0.8.0"), "{refusal}");
+        let refusal = check_releases([("a1", "0.9.0")], "0.8.0").expect_err("too old").render();
+        assert!(refusal.contains("use the kvctl of release 0.9.0"), "{refusal}");
     }
 
     #[test]
@@ -190,12 +190,12 @@ mod tests {
                 let refusal = refuse_old_nodes(running).err().map(|error| error.render());
 
                 let oldest = first.min(second);
-                assert_eq!(refusal.is_some(), oldest < 8, "{versions:?}");
+                assert_eq!(refusal.is_some(), oldest < 9, "{versions:?}");
                 let Some(refusal) = refusal else { continue };
                 let node = if first == oldest { "a1" } else { "b1" };
                 assert!(refusal.contains(&format!("{node} runs release 0.{oldest}.3")), "{refusal}");
                 assert!(refusal.contains(&format!("upgrade the cluster to 0.{}.0 ", oldest + 1)), "{refusal}");
-                assert_eq!(refusal.contains("and so on"), oldest < 7, "{refusal}");
+                assert_eq!(refusal.contains("and so on"), oldest < 8, "{refusal}");
             }
         }
     }

@@ -70,7 +70,6 @@ kinds! {
     NO_RING = "no-ring", SERVICE_UNAVAILABLE, "The node has not joined a ring yet";
     RESTORING = "restoring", SERVICE_UNAVAILABLE, "The cluster is being restored";
     RING_CHANGED = "ring-changed", SERVICE_UNAVAILABLE, "The ring changed during the request";
-    OLD_REPLICA = "old-replica", SERVICE_UNAVAILABLE, "A replica runs a release without this kind of write";
     WRONG_CLOCK = "wrong-clock", SERVICE_UNAVAILABLE, "The node's clock is wrong";
     NOT_AGREED = "not-agreed", SERVICE_UNAVAILABLE, "The nodes did not agree on a ring";
     DEADLINE = "deadline", GATEWAY_TIMEOUT, "The request timed out";
@@ -252,7 +251,6 @@ fn api_error_kind(kind: FailureKind, may_be_applied: bool) -> ApiErrorKind {
         FailureKind::StoreFailed => STORE_FAILED,
         FailureKind::NoRing => NO_RING,
         FailureKind::NotReplica => RING_CHANGED,
-        FailureKind::OldReplica => OLD_REPLICA,
         FailureKind::WrongClock => WRONG_CLOCK,
     }
 }
@@ -261,9 +259,6 @@ fn failure_detail(failed: &FailedOperation, required: usize, received: usize) ->
     match failed.failure.kind {
         FailureKind::NoRing => Cow::Borrowed("this node has no ring, so it cannot locate the key's replicas"),
         FailureKind::NotReplica => Cow::Borrowed("the nodes are switching to a new ring epoch"),
-        FailureKind::OldReplica => {
-            Cow::Borrowed("this kind of write needs every replica of the key to run a release that supports it")
-        }
         FailureKind::WrongClock => {
             Cow::Borrowed("the other nodes do not confirm this node's clock, so it cannot set an expiry time")
         }
@@ -292,7 +287,6 @@ fn error_hint(kind: ApiErrorKind, may_be_applied: bool) -> &'static str {
         NO_RING => NO_RING_HINT,
         DISK_FULL => "free some space on the nodes' data volumes, or delete keys that you no longer need under /v1/kv",
         STORE_FAILED => "check the nodes' logs: kvctl logs",
-        OLD_REPLICA => "finish the upgrade of all nodes: 'kvctl cluster status' shows who runs which release",
         WRONG_CLOCK => "use another node, and correct this node's clock; writes without a ttl are still accepted",
         RING_CHANGED | OVERLOADED => "try again in a second, or on another node",
         _ if may_be_applied => kvnode_api::types::UNKNOWN_OUTCOME_ADVICE,

@@ -22,7 +22,6 @@ use super::ring::{bootstrap, change};
 use super::status::{health, report};
 use super::tokens::exchange;
 use crate::admission::{PAGE_BYTES, TransferKind};
-use crate::peer::claim::NodeIdClaim;
 use crate::peer::{ForwardedOperation, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder, ScanRequest};
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
@@ -110,7 +109,7 @@ impl Node {
 
     /// The peer server must refuse replica requests until the node id is confirmed.
     fn is_id_confirmed(&self) -> bool {
-        self.groups.members.local.claim().is_none_or(NodeIdClaim::is_serving)
+        self.groups.members.local.claim().is_serving()
     }
 
     fn handle_register(&self, from: NodeId, epoch: EpochNumber, request: ReplicaRequest, respond: Responder) {

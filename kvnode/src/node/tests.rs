@@ -16,6 +16,7 @@ use crate::admission::NodeCapacity;
 use crate::gossip::keyring::Keyring;
 use crate::metrics::Metrics;
 use crate::peer::PeerIdentity;
+use crate::peer::claim::NodeIdClaim;
 use crate::peer::client::{PeerPool, PoolLimits};
 use crate::peer::handshake::LocalIdentity;
 use crate::peer::tests::TestCa;
@@ -76,7 +77,7 @@ pub(super) async fn build_node_parts(number: u32, zone: &str, ca: &TestCa) -> No
         remember: Box::new(|_| {}),
         on_datagram: Box::new(|_| {}),
     };
-    let local = Arc::new(LocalIdentity::new(PeerIdentity { name: name.clone(), id }, None));
+    let local = Arc::new(LocalIdentity::new(PeerIdentity { name: name.clone(), id }, None, NodeIdClaim::verified(1)));
     NodeParts {
         id,
         writer: 1,

@@ -22,7 +22,6 @@ use tokio::sync::watch;
 
 use super::PeerIdentity;
 use super::handshake::LocalIdentity;
-use super::wire::CHALLENGES_WIRE_VERSION;
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 
@@ -72,6 +71,16 @@ impl NodeIdClaim {
             doubts: Mutex::default(),
             conflict: watch::Sender::new(None),
         }
+    }
+
+    /// Returns the claim of a serving process on an empty store.
+    #[cfg(test)]
+    pub(crate) fn verified(writer: u64) -> Self {
+        let own =
+            ProcessIdentity { writer, start: 1, batch: 0, began_micros: 0, address: ([127, 0, 0, 1], 7946).into() };
+        let claim = Self::new(StoreLineage { past: Vec::new(), own }, Box::new(|| 0), ProcessRegistry::default());
+        claim.serve();
+        claim
     }
 
     /// Describes this process, with its current batch number.
@@ -171,48 +180,35 @@ pub(super) struct ProcessRegistration {
     local: Arc<LocalIdentity>,
     id: NodeId,
     process_id: u64,
-    /// Whether this connection has carried a ping.
-    pinged: bool,
-    /// Whether the process answers pings. The pings of release 0.8.0 have to serve as its signs of life instead.
-    takes_challenges: bool,
+    /// Whether the process has answered a challenge on this connection.
+    has_answered: bool,
     /// When the unanswered challenge was sent.
     challenged_at: Option<MonotonicTime>,
 }
 
 impl ProcessRegistration {
-    /// Registers a peer's process, and returns the others seen with its node id. Returns `None` if this process has no
-    /// claim, or if the peer did not identify its process.
+    /// Registers a peer's process, and returns the others seen with its node id.
     pub(super) fn register(
         local: &Arc<LocalIdentity>,
         id: NodeId,
-        process: Option<ProcessIdentity>,
-        wire_version: u16,
-    ) -> Option<(Self, Vec<OtherProcess>)> {
-        let claim = local.claim()?;
-        let process = process?;
+        process: ProcessIdentity,
+    ) -> (Self, Vec<OtherProcess>) {
+        let claim = local.claim();
         let others = claim.registry.lock().greeted(claim.now(), id, process);
-        let registration = Self {
-            local: Arc::clone(local),
-            id,
-            process_id: process.writer,
-            pinged: false,
-            takes_challenges: wire_version >= CHALLENGES_WIRE_VERSION && Safeguard::LivenessChallenges.is_on(),
-            challenged_at: None,
-        };
-        Some((registration, others))
+        let registration =
+            Self { local: Arc::clone(local), id, process_id: process.writer, has_answered: false, challenged_at: None };
+        (registration, others)
     }
 
     /// Records a ping from the process. Returns whether the caller must challenge it with a ping of its own.
     ///
     /// A ping proves nothing about the present, because the network can deliver it long after its sender has died.
     pub(super) fn record_ping(&mut self, ping: u64) -> bool {
-        self.pinged = true;
-        let Some(claim) = self.local.claim() else { return false };
+        let claim = self.local.claim();
         let mut registry = claim.registry.lock();
         registry.record_batch(self.id, self.process_id, ping.checked_sub(1));
-        if !self.takes_challenges {
-            registry.heard(claim.now(), self.id, self.process_id);
-            return false;
+        if !Safeguard::LivenessChallenges.is_on() {
+            registry.answered(claim.now(), self.id, self.process_id);
         }
 
         let needs_challenge = registry.is_shared(self.id) && self.challenged_at.is_none();
@@ -224,23 +220,20 @@ impl ProcessRegistration {
 
     /// Records the reply to a challenge. Returns false if there was no challenge.
     pub(super) fn record_pong(&mut self) -> bool {
-        let (Some(challenged_at), Some(claim)) = (self.challenged_at.take(), self.local.claim()) else { return false };
-        claim.registry.lock().answered(challenged_at, self.id, self.process_id);
+        let Some(challenged_at) = self.challenged_at.take() else { return false };
+        self.has_answered = true;
+        self.local.claim().registry.lock().answered(challenged_at, self.id, self.process_id);
         true
     }
 }
 
 impl Drop for ProcessRegistration {
     fn drop(&mut self) {
-        if let Some(claim) = self.local.claim() {
-            let mut registry = claim.registry.lock();
-            // The pings of an ended connection do not prove that the process lives, because they may have been
-            // retransmitted after it died.
-            if self.pinged {
-                registry.forget_pings(self.id, self.process_id);
-            }
-            registry.closed(self.id, self.process_id);
+        let mut registry = self.local.claim().registry.lock();
+        if self.has_answered {
+            registry.forget_answer(self.id, self.process_id);
         }
+        registry.closed(self.id, self.process_id);
     }
 }
 
@@ -249,40 +242,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pings_stop_counting_when_their_connection_ends() {
-        let (id, address) = (NodeId::from_bits(7), ([127, 0, 0, 1], 7946).into());
-        let process = |writer| ProcessIdentity { writer, start: writer, batch: 0, began_micros: 0, address };
-        let hour = |number: u64| MonotonicTime::from_start(Duration::from_secs(3600 * number));
-        let claim = NodeIdClaim::new(
-            StoreLineage { past: Vec::new(), own: process(9) },
-            Box::new(|| 0),
-            ProcessRegistry::default(),
-        );
-        let identity = PeerIdentity { name: "a1".parse().expect("a name"), id: NodeId::from_bits(1) };
-        let local = Arc::new(LocalIdentity::new(identity, None).claiming(claim));
-        let registry = &local.claim().expect("a claim").registry;
-        let sign_at = |number| registry.lock().greeted(hour(number), id, process(2))[0].sign;
-
-        let [mut pinging, silent, _still_open] = [(); 3]
-            .map(|()| ProcessRegistration::register(&local, id, Some(process(1)), 5).expect("both have a process").0);
-        pinging.record_ping(0);
-        assert_eq!(sign_at(1), ProcessLiveness::Connected);
-        registry.lock().heard(hour(2), id, 1);
-        drop(silent);
-        assert_eq!(sign_at(3), ProcessLiveness::Alive);
-        drop(pinging);
-        assert_eq!(sign_at(4), ProcessLiveness::Connected);
-    }
-
-    #[test]
     fn only_a_challenge_after_the_newcomer_proves_that_a_process_lives() {
         let (id, address) = (NodeId::from_bits(7), ([127, 0, 0, 1], 7946).into());
         let process = |writer| ProcessIdentity { writer, start: writer, batch: 0, began_micros: 0, address };
-        let lineage = StoreLineage { past: Vec::new(), own: process(9) };
-        let claim = NodeIdClaim::new(lineage, Box::new(|| 0), ProcessRegistry::default());
         let identity = PeerIdentity { name: "a1".parse().expect("a name"), id: NodeId::from_bits(1) };
-        let local = Arc::new(LocalIdentity::new(identity, None).claiming(claim));
-        let register = |writer| ProcessRegistration::register(&local, id, Some(process(writer)), 6).expect("a claim");
+        let local = Arc::new(LocalIdentity::new(identity, None, NodeIdClaim::verified(9)));
+        let register = |writer| ProcessRegistration::register(&local, id, process(writer));
         let sign_for = |writer| register(writer).1[0].sign;
 
         let (mut first, _) = register(1);
@@ -295,5 +260,9 @@ mod tests {
         let _third = register(3);
         assert!(first.record_pong());
         assert_eq!([2, 3].map(sign_for), [ProcessLiveness::Alive, ProcessLiveness::Connected]);
+
+        let _still_open = register(1);
+        drop(first);
+        assert_eq!(sign_for(2), ProcessLiveness::Connected, "an answer counts only while its connection is open");
     }
 }

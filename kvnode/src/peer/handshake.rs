@@ -30,7 +30,7 @@ const MAX_HANDSHAKE_BYTES: u16 = 1024;
 pub struct LocalIdentity {
     identity: PeerIdentity,
     cluster: Mutex<Option<ClusterId>>,
-    claim: Option<NodeIdClaim>,
+    claim: NodeIdClaim,
     /// If `None`, keys are neither proven nor checked. The daemon always sets it.
     trust: Option<Arc<PeerTrust>>,
     /// Shared by the client and the server.
@@ -76,41 +76,35 @@ impl TlsSession {
 
 impl LocalIdentity {
     #[must_use]
-    pub fn new(identity: PeerIdentity, cluster: Option<ClusterId>) -> Self {
+    pub(crate) fn new(identity: PeerIdentity, cluster: Option<ClusterId>, claim: NodeIdClaim) -> Self {
         Self {
             identity,
             cluster: Mutex::new(cluster),
-            claim: None,
+            claim,
             trust: None,
             traffic: ConnectionTraffic::default(),
             reached: Mutex::default(),
         }
     }
 
-    /// Adds a claim: handshakes then identify this process, and it serves only once the claim is verified.
-    #[must_use]
-    pub(crate) fn claiming(self, claim: NodeIdClaim) -> Self {
-        Self { claim: Some(claim), ..self }
-    }
-
-    /// Like [`Self::claiming`], and also proves and demands a gossip key. On the wire, proofs follow the process.
-    pub(crate) fn authenticating(self, claim: NodeIdClaim, trust: Arc<PeerTrust>) -> Self {
-        Self { trust: Some(trust), ..self.claiming(claim) }
+    /// Makes handshakes prove and demand a gossip key.
+    pub(crate) fn authenticating(self, trust: Arc<PeerTrust>) -> Self {
+        Self { trust: Some(trust), ..self }
     }
 
     pub(crate) fn trust(&self) -> Option<&PeerTrust> {
         self.trust.as_deref()
     }
 
-    /// Returns the claim to the node id; `None` if handshakes omit the process.
+    /// Returns this process's claim to the node id.
     #[must_use]
-    pub(crate) fn claim(&self) -> Option<&NodeIdClaim> {
-        self.claim.as_ref()
+    pub(crate) fn claim(&self) -> &NodeIdClaim {
+        &self.claim
     }
 
     /// Whether this node may serve peers as a replica.
     pub(super) fn is_serving(&self) -> bool {
-        self.claim.as_ref().is_none_or(NodeIdClaim::is_serving)
+        self.claim.is_serving()
     }
 
     #[must_use]
@@ -131,7 +125,7 @@ impl LocalIdentity {
 
     fn hello(&self, purpose: ConnectionPurpose) -> Hello {
         let versions = wire::OLDEST_WIRE_VERSION..=wire::WIRE_VERSION;
-        let process = self.claim.as_ref().map(NodeIdClaim::process);
+        let process = Some(self.claim.process());
         Hello { versions, cluster: self.cluster(), identity: self.identity.clone(), purpose, process }
     }
 
@@ -174,7 +168,7 @@ impl LocalIdentity {
 
         // The key proofs are checked first, so that only a node of this cluster is treated as a duplicate.
         if peer.id == own.id {
-            return Some(HelloRefusal::SameNode { holder: self.claim.as_ref().map(NodeIdClaim::as_other) });
+            return Some(HelloRefusal::SameNode { holder: self.claim.as_other() });
         }
         if peer.name == own.name {
             return Some(HelloRefusal::NameTaken { theirs: own.id });
@@ -262,11 +256,11 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
             // A refusal may name another process with this node's id. That can stop the node and quarantine its store,
             // so it is believed only if the peer proves that it has a key of this cluster.
             let nonce = HandshakeSide::Acceptor.nonce(&session.binding);
-            if let (HelloRefusal::SameNode { holder: Some(holder) }, Some(claim)) = (&refusal, &local.claim)
+            if let HelloRefusal::SameNode { holder } = &refusal
                 && local.trust().is_none_or(|trust| trust.keyring().verifies(&proofs, nonce))
             {
                 // The peer that reports this has this node's own id, so the local identity stands for it.
-                claim.evaluate_report(&local.identity, std::slice::from_ref(holder));
+                local.claim.evaluate_report(&local.identity, std::slice::from_ref(holder));
             }
             Err(HandshakeError::Refused { refusal })
         }
@@ -278,13 +272,8 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
                 return Err(Malformed { what: "wire version" }.into());
             }
 
-            // `others` lists the other processes that the peer has seen with this node's id. A peer that does not
-            // identify its own process sends no such list.
-            if hello.process.is_some()
-                && let Some(claim) = &local.claim
-            {
-                claim.evaluate_report(&hello.identity, &others);
-            }
+            // `others` lists the other processes that the peer has seen with this node's id.
+            local.claim.evaluate_report(&hello.identity, &others);
             // After a reload of the keyring, the kept proofs show whether the peer is still trusted.
             session.proofs.get_or_init(|| (HandshakeSide::Acceptor, proofs));
             Ok(DialedPeer { identity: hello.identity, wire_version: version })
@@ -297,7 +286,7 @@ pub(super) struct AcceptedPeer {
     pub(super) identity: PeerIdentity,
     pub(super) purpose: ConnectionPurpose,
     /// Must be kept for the lifetime of the connection.
-    pub(super) registration: Option<ProcessRegistration>,
+    pub(super) registration: ProcessRegistration,
 }
 
 /// Performs the acceptor's side of the handshake. A refusal is sent to the dialer before it is returned.
@@ -328,11 +317,9 @@ pub(super) async fn accept<T: AsyncRead + AsyncWrite + Unpin>(
     // The fallback is never used, because a peer without a common version was refused above.
     let version = version.unwrap_or(wire::WIRE_VERSION);
 
-    // The dialer learns which other processes have used its node id, so that it can detect a duplicate. There is no
-    // registration if either end does not identify its process.
-    let (registration, others) =
-        ProcessRegistration::register(local, peer_hello.identity.id, peer_hello.process, version).unzip();
-    let others = others.unwrap_or_default();
+    // The dialer learns which other processes have used its node id, so that it can detect a duplicate.
+    let process = peer_hello.process.ok_or(Malformed { what: "process" })?;
+    let (registration, others) = ProcessRegistration::register(local, peer_hello.identity.id, process);
 
     let welcome = Welcome::Accepted { version, hello: own_hello, others };
     send(stream, |out| put_welcome_and_proofs(out, &welcome)).await?;

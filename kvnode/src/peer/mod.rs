@@ -289,8 +289,6 @@ pub enum FailureKind {
     NoRing,
     /// The receiver of a forwarded operation is not a replica of the key in its epoch.
     NotReplica,
-    /// A replica does not support the write. Only a node of release 0.8.0 can report this.
-    OldReplica,
     /// The write has a TTL, and the receiving node's clock is wrong. Never sent between nodes.
     WrongClock,
 }

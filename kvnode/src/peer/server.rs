@@ -502,13 +502,13 @@ struct ServerHandler<S> {
     shared: Arc<ServerShared<S>>,
     send_queue: Arc<SendQueue<ReplyState>>,
     identity: PeerIdentity,
-    registration: Option<ProcessRegistration>,
+    registration: ProcessRegistration,
 }
 
 impl<S> ServerHandler<S> {
     /// Answers a ping. If another process claims the sender's node id, it also asks the sender to prove that it lives.
     fn on_ping(&mut self, payload: u64) {
-        let needs_challenge = self.registration.as_mut().is_some_and(|registration| registration.record_ping(payload));
+        let needs_challenge = self.registration.record_ping(payload);
         self.send_queue.with(|queue| {
             codec::put_pong(&mut queue.outgoing, clock::wall_micros());
             if needs_challenge {
@@ -526,7 +526,7 @@ impl<S: PeerService> ConnectionHandler<ReplyState> for ServerHandler<S> {
                 self.on_ping(payload);
                 return Ok(());
             }
-            Frame::Pong { .. } if self.registration.as_mut().is_some_and(ProcessRegistration::record_pong) => {
+            Frame::Pong { .. } if self.registration.record_pong() => {
                 return Ok(());
             }
             Frame::Reply { .. } | Frame::Pong { .. } => return Err(Malformed { what: "frame kind" }),

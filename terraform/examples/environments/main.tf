@@ -36,7 +36,7 @@ resource "aws_ebs_encryption_by_default" "account" {
 }
 
 module "kv" {
-  source     = "git::https://github.com/OWNER/kvstore.git//terraform/cluster?ref=v0.9.0"
+  source     = "git::https://github.com/OWNER/kvstore.git//terraform/cluster?ref=v0.10.0"
   for_each   = toset(["staging", "prod"])
   providers  = { aws = aws.deployer }
   depends_on = [aws_ebs_encryption_by_default.account]

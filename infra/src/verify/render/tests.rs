@@ -279,7 +279,7 @@ fn renders_sarif_log() {
                   }
                 }
               ],
-              "semanticVersion": "0.9.0"
+              "semanticVersion": "0.10.0"
             }
           }
         }

@@ -16,7 +16,7 @@ pub struct HelmHookArgs {
     /// The release, as JSON
     release: String,
     /// Has no effect
-    // The chart sends it, because it can run the image of 0.8.0, which needs it.
+    // The chart of 0.9.0 sends it, and can run this image during an upgrade.
     #[arg(long)]
     with_reconciler: bool,
 }

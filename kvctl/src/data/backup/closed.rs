@@ -50,12 +50,7 @@ pub(crate) async fn abandon(session: &Session) -> Result<Exit, CommandError> {
 
 /// Opens the cluster to clients. Returns whether it was closed.
 pub(super) async fn open(session: &Session) -> Result<bool, CommandError> {
-    let was_closed = match bulk::client(session)?.open_cluster().await {
-        Ok(opened) => !opened.already,
-        // A node of release 0.8.0 lacks the route, and has no closed rings.
-        Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => false,
-        Err(error) => return Err(error.into()),
-    };
+    let was_closed = !bulk::client(session)?.open_cluster().await?.already;
     if was_closed {
         session.ui.note("the cluster is open to clients");
     }

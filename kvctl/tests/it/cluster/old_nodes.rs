@@ -1,13 +1,13 @@
-//! kvctl reads, stops and starts a cluster whose nodes are older than 0.8.0, but changes none of them while they run.
+//! kvctl reads, stops and starts a cluster whose nodes are older than 0.9.0, but changes none of them while they run.
 
 use std::path::Path;
 
 use super::LocalTestCluster;
 
-/// Writes a copy of kvnode that reports release 0.7.0.
+/// Writes a copy of kvnode that reports a patch of release 0.8.0, whose number is as long as today's.
 fn write_old_kvnode(path: &Path) {
     let current = env!("CARGO_PKG_VERSION").as_bytes();
-    let old = format!("{:0<1$}", "0.7.0", current.len());
+    let old = format!("{:0<1$}", "0.8.1", current.len());
     let mut binary = std::fs::read(Path::new(env!("CARGO_BIN_EXE_kvctl")).with_file_name("kvnode")).expect("readable");
     for offset in 0..binary.len() {
         if binary[offset] == current[0] && binary[offset..].starts_with(current) {
@@ -18,7 +18,7 @@ fn write_old_kvnode(path: &Path) {
 }
 
 #[test]
-fn running_nodes_before_0_8_0_are_not_changed() {
+fn running_nodes_before_0_9_0_are_not_changed() {
     let local = LocalTestCluster::new();
     write_old_kvnode(&local.path("old"));
     local.succeeds(&format!("{} --kvnode {}", local.first_up(), local.path("old").display()));
@@ -44,8 +44,8 @@ fn running_nodes_before_0_8_0_are_not_changed() {
         "certs rotate-keyring",
     ] {
         let refusal = local.exits(13, &format!("--yes {line}"));
-        assert!(refusal.contains("a1 runs release 0.7.0"), "{line}: {refusal}");
-        assert!(refusal.contains("to 0.8.0 with that release's own kvctl"), "{line}: {refusal}");
+        assert!(refusal.contains("a1 runs release 0.8.1"), "{line}: {refusal}");
+        assert!(refusal.contains("to 0.9.0 with that release's own kvctl"), "{line}: {refusal}");
     }
     assert_eq!(local.pids(), pids);
     // A roll keeps a copy of its new binary before it looks at the nodes.

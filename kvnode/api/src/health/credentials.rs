@@ -59,11 +59,7 @@ impl CredentialTopic {
     /// Returns the topic of a condition, if it is about credentials.
     #[must_use]
     pub fn of(condition: &Condition) -> Option<Self> {
-        Self::ALL.into_iter().find(|topic| match &condition.topic {
-            Some(name) => name == topic.name,
-            // Nodes of release 0.8.0 send no topic.
-            None => condition.kind == ConditionKind::Other && condition.summary.starts_with(topic.subject),
-        })
+        Self::ALL.into_iter().find(|topic| condition.topic.as_deref() == Some(topic.name))
     }
 
     /// Creates a condition that begins at `now`, in Unix seconds. Its summary is the subject and `predicate`.

@@ -1,7 +1,8 @@
 //! Tests duplicate id detection with copied data directories, restarts and unreachable peers.
 //!
-//! `World` simulates the handshakes, pings and retries of `peer::claim` and `node::replica::claim`.
+//! `World` simulates the handshakes, pings, challenges and retries of `peer::claim` and `node::replica::claim`.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -40,12 +41,15 @@ struct RunningProcess {
 #[derive(Default)]
 struct World {
     now: u64,
+    /// Counts the readings of the clock, so that the events of one step have an order.
+    readings: Cell<u64>,
     dirs: Vec<SimulatedDataDir>,
     running: Vec<RunningProcess>,
     peers: [ProcessRegistry; PEERS],
     writers: u64,
-    /// Crashed processes whose connections still look open, each with the step of its next event.
-    crashed: Vec<(u64, RunningProcess)>,
+    /// Crashed processes whose connections still look open, each with the step of its next event and the time of its
+    /// last challenge.
+    crashed: Vec<(u64, MonotonicTime, RunningProcess)>,
 }
 
 impl World {
@@ -54,7 +58,9 @@ impl World {
     }
 
     fn time(&self) -> MonotonicTime {
-        MonotonicTime::from_start(STEP * u32::try_from(self.now).expect("short"))
+        self.readings.set(self.readings.get() + 1);
+        let steps = STEP * u32::try_from(self.now).expect("short");
+        MonotonicTime::from_start(steps + Duration::from_micros(self.readings.get()))
     }
 
     fn process(&self, running: &RunningProcess) -> ProcessIdentity {
@@ -77,9 +83,10 @@ impl World {
         let own = ProcessIdentity { writer: self.writers, start, batch: kept.batch, began_micros: self.now, address };
         let (lineage, began, verdict) = (StoreLineage { past, own }, self.now, IdClaimVerdict::Doubt);
         let running = RunningProcess { dir, lineage, began, serving: false, reaches, verdict };
+        let now = self.time();
         for (peer, _) in self.peers.iter_mut().zip(reaches).filter(|(_, reached)| *reached) {
             // This connection stays open until the process stops.
-            peer.greeted(MonotonicTime::from_start(STEP * u32::try_from(self.now).expect("short")), ID, own);
+            peer.greeted(now, ID, own);
         }
         self.running.push(running);
         self.ping(self.running.len() - 1);
@@ -92,23 +99,22 @@ impl World {
         }
     }
 
-    /// Simulates a host failure: one last ping is in flight, and peers see an open connection for a long time.
+    /// Simulates a host failure: one last answer is in flight, and peers see an open connection for a long time.
     fn crash(&mut self, index: usize) {
         let running = self.running.remove(index);
-        self.crashed.push((self.now + 1, running));
+        self.crashed.push((self.now + 1, self.time(), running));
     }
 
     fn advance_crashed_connections(&mut self) {
-        let now = self.time();
-        for (at, running) in std::mem::take(&mut self.crashed) {
+        for (at, challenged_at, running) in std::mem::take(&mut self.crashed) {
             let reached = self.peers.iter_mut().zip(running.reaches).filter(|(_, reached)| *reached);
             if at > self.now {
-                self.crashed.push((at, running));
+                self.crashed.push((at, challenged_at, running));
             } else if at % 1000 == 999 {
                 reached.for_each(|(peer, _)| peer.closed(ID, running.lineage.own.writer));
             } else {
-                reached.for_each(|(peer, _)| peer.heard(now, ID, running.lineage.own.writer));
-                self.crashed.push((self.now / 1000 * 1000 + 999, running));
+                reached.for_each(|(peer, _)| peer.answered(challenged_at, ID, running.lineage.own.writer));
+                self.crashed.push((self.now / 1000 * 1000 + 999, challenged_at, running));
             }
         }
     }
@@ -117,8 +123,10 @@ impl World {
         let (now, running) = (self.time(), &self.running[index]);
         let batch = running.serving.then_some(self.dirs[running.dir].batch);
         for (peer, _) in self.peers.iter_mut().zip(running.reaches).filter(|(_, reached)| *reached) {
-            peer.heard(now, ID, running.lineage.own.writer);
             peer.record_batch(ID, running.lineage.own.writer, batch);
+            if peer.is_shared(ID) {
+                peer.answered(now, ID, running.lineage.own.writer);
+            }
         }
     }
 
@@ -241,7 +249,7 @@ fn only_one_of_two_simultaneous_starts_serves() {
 }
 
 #[test]
-fn a_ping_retransmitted_after_a_kill_does_not_stop_the_restarted_node() {
+fn an_answer_retransmitted_after_a_kill_does_not_stop_the_restarted_node() {
     for delay in 0..CLAIM_TIMEOUT_STEPS {
         let mut world = World::new();
         world.start(0, ALL_PEERS);
@@ -251,14 +259,10 @@ fn a_ping_retransmitted_after_a_kill_does_not_stop_the_restarted_node() {
         world.peers[0].greeted(now, ID, killed);
         world.start(0, ALL_PEERS);
         (0..delay).for_each(|_| world.step());
-        // One of them delivers a ping, and is reset by the reply.
-        let now = world.time();
-        world.peers[0].heard(now, ID, killed.writer);
-        world.step();
-        world.peers[0].forget_pings(ID, killed.writer);
-        world.peers[0].closed(ID, killed.writer);
+        // One of them delivers the answer to a challenge from before the kill.
+        world.peers[0].answered(now, ID, killed.writer);
         world.wait(8);
-        assert_eq!(world.serving(), [0], "the ping arrived {delay} steps after the restart");
+        assert_eq!(world.serving(), [0], "the answer arrived {delay} steps after the restart");
     }
 }
 

@@ -5,7 +5,6 @@
 //! A process is identified by `writer`, a random number that it draws at startup.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::MonotonicTime;
 use super::duplicate_id::{OtherProcess, ProcessIdentity, ProcessLiveness};
@@ -15,12 +14,6 @@ use crate::id::NodeId;
 pub(crate) const MAX_NODES: usize = 4096;
 /// Maximum number of processes per id. More than two at once require several copies of one data directory.
 pub const MAX_PROCESSES: usize = 4;
-/// A ping that arrives this soon after a new process's handshake may have been sent by its predecessor before it
-/// exited.
-const IN_FLIGHT_PING_WINDOW: Duration = Duration::from_millis(500);
-/// A ping counts only if its connection stays open for this long. The kernel keeps retransmitting what a killed process
-/// had sent into a network partition, and resets the connection when the reply arrives.
-const PING_CONFIRMATION_DELAY: Duration = Duration::from_millis(200);
 /// A peer's batch number is persisted only after it advances this far. Persisting it is itself a batch, so a threshold
 /// of one would make idle nodes trigger each other's writes forever.
 const PERSIST_INTERVAL_BATCHES: u64 = 64;
@@ -31,9 +24,6 @@ struct TrackedProcess {
     process: ProcessIdentity,
     /// Time of the first handshake; `None` if there has been none since this node started.
     first_handshake: Option<MonotonicTime>,
-    /// Times of two recent pings, newest first. They are at least [`PING_CONFIRMATION_DELAY`] apart, so one of them
-    /// counts.
-    last_pings: [Option<MonotonicTime>; 2],
     /// When the last challenge that the process answered was sent.
     answered_challenge: Option<MonotonicTime>,
     connections: u32,
@@ -58,7 +48,6 @@ impl ProcessRegistry {
         let tracked = |process: ProcessIdentity| TrackedProcess {
             process,
             first_handshake: None,
-            last_pings: [None; 2],
             answered_challenge: None,
             connections: 0,
             // The order counts from 1, so any process that serves from now on is more recent.
@@ -97,7 +86,6 @@ impl ProcessRegistry {
             processes.push(TrackedProcess {
                 process,
                 first_handshake: None,
-                last_pings: [None; 2],
                 answered_challenge: None,
                 connections: 0,
                 serving_order: None,
@@ -111,7 +99,7 @@ impl ProcessRegistry {
             tracked.connections += 1;
             first_handshake_at = *tracked.first_handshake.get_or_insert(now);
         }
-        other_processes(processes, process.writer, first_handshake_at, now)
+        other_processes(processes, process.writer, first_handshake_at)
     }
 
     fn id_without_connections(&self) -> Option<NodeId> {
@@ -137,18 +125,6 @@ impl ProcessRegistry {
         }
     }
 
-    /// Records a ping of a process that cannot be challenged, because it runs release 0.8.0.
-    pub fn heard(&mut self, now: MonotonicTime, id: NodeId, writer: u64) {
-        let Some(tracked) = self.tracked(id, writer) else { return };
-
-        // A ping proves liveness only once it is `PING_CONFIRMATION_DELAY` old. Pings are stored at most that often, so
-        // that frequent ones cannot displace the one that is old enough.
-        let [newest_ping, _] = tracked.last_pings;
-        if newest_ping.is_none_or(|at| now >= at + PING_CONFIRMATION_DELAY) {
-            tracked.last_pings = [Some(now), newest_ping];
-        }
-    }
-
     /// Records the store's latest batch number, which the pings of a serving process include.
     pub fn record_batch(&mut self, id: NodeId, writer: u64, batch: Option<u64>) {
         let (Some(batch), Some(processes)) = (batch, self.nodes.get_mut(&id)) else { return };
@@ -168,12 +144,10 @@ impl ProcessRegistry {
         prune_disconnected(processes);
     }
 
-    /// Discards a process's pings, because a connection that carried some has ended. They may have been retransmitted
-    /// after the process died, while another of its connections still looks open. A live process pings again within 2
-    /// s.
-    pub fn forget_pings(&mut self, id: NodeId, writer: u64) {
+    /// Discards a process's answer, because the connection that carried it has ended. The process may have died, while
+    /// another of its connections still looks open. A live process is challenged again within 2 s.
+    pub fn forget_answer(&mut self, id: NodeId, writer: u64) {
         if let Some(tracked) = self.tracked(id, writer) {
-            tracked.last_pings = [None; 2];
             tracked.answered_challenge = None;
         }
     }
@@ -192,24 +166,13 @@ impl ProcessRegistry {
 }
 
 /// Describes the other processes of a node id to the one identified by `writer`, whose first handshake was at `since`.
-fn other_processes(
-    processes: &[TrackedProcess],
-    writer: u64,
-    since: MonotonicTime,
-    now: MonotonicTime,
-) -> Vec<OtherProcess> {
-    // A ping can arrive after its sender has exited. It proves liveness only if it came well after the handshake, and
-    // its connection then stayed open for `PING_CONFIRMATION_DELAY`.
-    let proves_liveness =
-        |at: MonotonicTime| at >= since + IN_FLIGHT_PING_WINDOW && now >= at + PING_CONFIRMATION_DELAY;
-
+fn other_processes(processes: &[TrackedProcess], writer: u64, since: MonotonicTime) -> Vec<OtherProcess> {
     let others = processes.iter().filter(|tracked| tracked.process.writer != writer);
     let reported = others.map(|tracked| {
-        let has_pinged = tracked.last_pings.into_iter().flatten().any(proves_liveness);
         let has_answered = tracked.answered_challenge.is_some_and(|sent_at| sent_at >= since);
         let liveness = match tracked.connections {
             0 => ProcessLiveness::Gone,
-            _ if has_answered || has_pinged => ProcessLiveness::Alive,
+            _ if has_answered => ProcessLiveness::Alive,
             _ => ProcessLiveness::Connected,
         };
         OtherProcess { process: tracked.process, sign: liveness, served: tracked.serving_order.is_some() }

@@ -78,7 +78,7 @@ pub(super) fn is_in(headers: &HeaderMap) -> bool {
     headers.contains_key(KV_OPERATION) || headers.contains_key(IDEMPOTENCY_KEY)
 }
 
-pub(super) fn derive_id(base: OperationId, part: &[u8]) -> OperationId {
+fn derive_id(base: OperationId, part: &[u8]) -> OperationId {
     let digest = Sha256::new().chain_update(base.0.to_be_bytes()).chain_update(part).finalize();
     OperationId(u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()))
 }

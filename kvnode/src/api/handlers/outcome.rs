@@ -73,7 +73,6 @@ pub(super) fn record_failure<S: NodeService>(api: &Api<S>, operation: Operation,
         FailureKind::StoreFailed => "store_failed",
         FailureKind::NoRing => "no_ring",
         FailureKind::NotReplica => "ring_changed",
-        FailureKind::OldReplica => "old_replica",
         FailureKind::WrongClock => "wrong_clock",
     };
     api.shared.metrics.quorum_failed(operation, reason);

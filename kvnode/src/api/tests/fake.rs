@@ -66,8 +66,6 @@ pub(super) struct FakeState {
     pub(super) last_consistency: &'static str,
     /// The issue time and session of each conditional write and update.
     pub(super) conditional_writes: Vec<(Option<u32>, Option<UpdateId>)>,
-    /// Whether an update gets the result of an earlier attempt that was a conditional write and was not applied.
-    pub(super) replays_unmet_condition: bool,
     pub(super) last_ttl: Option<Duration>,
     pub(super) last_deadline: Option<Instant>,
 }
@@ -201,11 +199,6 @@ impl NodeService for FakeNode {
         self.begin(options)?;
         self.check_available(|other| other.as_bytes() == key.as_bytes())?;
         let UpdateEffect::Write(mut content) = write.effect else { panic!("the fake node computes no value") };
-        if self.state.lock().replays_unmet_condition {
-            let verdict = UpdateResult::of(UpdateStatus::NotMet, Stamp::ZERO);
-            return Ok(UpdateReceipt { verdict, wrote: receipt(Stamp::ZERO, false) });
-        }
-
         self.state.lock().conditional_writes.push((write.issued, None));
         let expires_at = write.ttl.map(expiry_after);
         if let Content::Value(value) = &mut content {

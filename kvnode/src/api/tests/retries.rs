@@ -150,16 +150,3 @@ async fn empty_idempotency_key_is_rejected_only_on_writes() {
     assert_problem("PUT /v1/kv/k", &empty, "", expected).await;
     assert_eq!(send_request(&api(&FakeNode::default(), Limits::default()), "GET /v1/kv", &empty, "").await.status, 200);
 }
-
-#[tokio::test]
-async fn retry_continues_the_conditional_writes_that_release_0_8_0_began() {
-    let node = FakeNode::default();
-    node.state.lock().replays_unmet_condition = true;
-    let api = api(&node, Limits::default());
-
-    let response = send_request(&api, "PUT /v1/kv/k", &[("idempotency-key", "once")], "value").await;
-
-    assert_eq!(response.status, 201);
-    assert_eq!(node.state.lock().conditional_writes.len(), 2, "if it is present, and then if it is absent");
-    assert_eq!(send_request(&api, "GET /v1/kv/k", &[], "").await.text(), "value");
-}

@@ -217,7 +217,7 @@ impl Proposer {
 
         // Ballots of round 0 differ only in their proposer number. It includes how often this node has started, so that
         // a restart never repeats a ballot. Without such a unique number, round 0 cannot be used.
-        let start_count = coordinator.members.local.claim()?.process().start;
+        let start_count = coordinator.members.local.claim().process().start;
         let proposer_number = coordinator.key_queues.next_proposer_number(start_count)?;
         Some(cas.try_round_zero(proposer_number))
     }

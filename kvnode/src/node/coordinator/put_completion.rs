@@ -40,7 +40,7 @@ pub(in crate::node) async fn report_settled(coordinator: Arc<Coordinator>) {
         clock::sleep(REPORT_DELAY).await;
 
         let deadline = clock::monotonic_now() + REPORT_TIMEOUT;
-        for (peer, stamps) in settled_puts.take().into_iter().filter(|(peer, _)| peers.takes_puts(*peer)) {
+        for (peer, stamps) in settled_puts.take() {
             for part in stamps.chunks(MAX_SETTLED_PUTS) {
                 let report = PeerRequest::SettledPuts(part.to_vec());
                 peers.call(peer, &report, TrafficClass::Repair, deadline, Box::new(drop));

@@ -153,10 +153,9 @@ fn begin_offer(
     OperationContext { coordinator, route, key, options, started_at, .. }: &OperationContext,
 ) -> Option<ReplicaIndex> {
     let own = route.own_replica()?;
-    let takes_offers = |peer| coordinator.peers.takes_puts(peer) && !coordinator.unreliable_peers.contains(peer);
     let is_possible = QuorumWrite::can_offer(route.participants(), options.consistency)
         && route.is_healthy
-        && route.peers().all(takes_offers)
+        && route.peers().all(|peer| !coordinator.unreliable_peers.contains(peer))
         && Safeguard::OwnCopyLast.is_on();
     let is_quiet = || coordinator.busy_keys.begin_offer(key, *started_at) || !Safeguard::NoOffersOnBusyKeys.is_on();
     (is_possible && is_quiet()).then_some(own)
@@ -405,14 +404,11 @@ impl<A: WriteCallback> OperationMachine for WriteOperation<A> {
     }
 
     fn request(&self, SendRequest { to, ask }: SendRequest, target: &OperationContext) -> ReplicaRequest {
-        let OperationContext { coordinator, route, key, .. } = target;
+        let OperationContext { route, key, .. } = target;
         let is_offer = ask == ReplicaRequestKind::Offer;
-        let is_put_to_peer = || {
-            let is_write = self.kind == WriteKind::Put && ask == ReplicaRequestKind::Write;
-            is_write && coordinator.peers.takes_puts(route.node(to))
-        };
+        let is_put_to_peer = self.kind == WriteKind::Put && ask == ReplicaRequestKind::Write && !route.is_self(to);
         match self.machine.record() {
-            Some(record) if is_offer || is_put_to_peer() => ReplicaRequest::Put {
+            Some(record) if is_offer || is_put_to_peer => ReplicaRequest::Put {
                 partition: route.partition,
                 key: key.clone(),
                 record: record.clone(),

@@ -20,7 +20,6 @@ use super::readiness::{self, STORE_FAILING_LOAD};
 use super::state::Outcomes;
 use crate::node::coordinator::dispatch;
 use crate::node::operation::{FailedOperation, FailureKind, OperationOptions};
-use crate::peer::claim::NodeIdClaim;
 use crate::runtime::clock;
 use crate::runtime::safeguard::Safeguard;
 use crate::storage::WriteError;
@@ -91,7 +90,7 @@ fn evaluate_result_caches(outcomes: &Outcomes) {
 
 /// A node that is starting or outside the ring is not expected to work, and has no failure to recover from.
 fn reset_unless_serving<const KINDS: usize>(outcomes: &Outcomes, path: &Mutex<PathHealth<KINDS>>) {
-    if !outcomes.replica.is_in_ring() || !outcomes.members.local.claim().is_none_or(NodeIdClaim::is_serving) {
+    if !outcomes.replica.is_in_ring() || !outcomes.members.local.claim().is_serving() {
         *path.lock() = PathHealth::new(clock::monotonic_now());
     }
 }
@@ -159,7 +158,7 @@ fn request_outcome(outcomes: &Outcomes, kind: RequestKind, result: Result<(), Fa
         FailureKind::Deadline => "the replicas do not respond in time",
         FailureKind::StoreFailed => "the stores of too many replicas fail",
         FailureKind::DiskFull | FailureKind::NoRing => return Outcome::Explained,
-        FailureKind::Overloaded | FailureKind::OldReplica | FailureKind::WrongClock => return Outcome::Unknown,
+        FailureKind::Overloaded | FailureKind::WrongClock => return Outcome::Unknown,
     };
     if is_known_to_lack_quorum(outcomes, kind, &failed) {
         return Outcome::Explained;

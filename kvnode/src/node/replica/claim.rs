@@ -34,8 +34,7 @@ const PERSIST_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Verifies the claim to the node id, then watches for a conflict until the node stops.
 pub(in crate::node) async fn run(replica: Arc<Replica>, tasks: Tasks) {
-    // Without a claim, the handshakes do not identify this process, so there is nothing to verify.
-    let Some(claim) = replica.members.local.claim() else { return };
+    let claim = replica.members.local.claim();
     let conflict = tokio::select! {
         conflict = claim.contested() => conflict,
         // This future never completes, so only a conflict ends the wait.

@@ -208,7 +208,7 @@ async fn request_report(status: &StatusState, peer: NodeId, request: &PeerReques
 
 /// Stores what a peer's message carries besides its report, and returns the report; `Unreported` if it is malformed.
 fn ingest_peer_report(status: &StatusState, peer: NodeId, bytes: &[u8]) -> Contact {
-    let Some(message) = ReportMessage::decode(bytes, peer) else { return Contact::Unreported };
+    let Ok(message) = serde_json::from_slice(bytes) else { return Contact::Unreported };
     let ReportMessage { report, actors, events, slowness, credentials, failures } = message;
     status.reported_failures.lock().insert(peer, failures);
     status.reported_slowness.lock().insert(peer, slowness);

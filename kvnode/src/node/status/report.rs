@@ -19,7 +19,6 @@ use super::timers::TransferSample;
 use super::view;
 use crate::node::membership::clocks;
 use crate::node::ring::rebuild;
-use crate::peer::claim::NodeIdClaim;
 use crate::runtime::{clock, expiry};
 
 /// How long after its start a node copies health events from its peers: several rounds of reports.
@@ -44,16 +43,6 @@ pub(super) struct ReportMessage {
 }
 
 impl ReportMessage {
-    /// Decodes a peer's message. Release 0.8.0 repeats its failures as a disk that hangs and as a node that cannot
-    /// reach itself, which is undone here.
-    pub(super) fn decode(bytes: &[u8], sender: NodeId) -> Option<Self> {
-        let mut message: Self = serde_json::from_slice(bytes).ok()?;
-        message.report.disk_hangs &= !message.failures.refuses_writes();
-        let sender = sender.to_string();
-        message.report.disconnected.retain(|peer| *peer != sender);
-        Some(message)
-    }
-
     /// Hashes all that can change a health condition. It leaves out the fields that change in a healthy cluster too.
     fn into_fingerprint(self, has_trusted_clock: bool) -> u64 {
         // Of the epoch, only whether the node has one counts.
@@ -123,7 +112,7 @@ pub(super) fn local_report(status: &StatusState) -> NodeReport {
     let epoch_lag_seconds = status.timers.lock().epoch_lag(epoch, has_older_ring, clock::monotonic_now());
 
     let peers = ring.iter().flat_map(|ring| ring.nodes()).map(|node| node.id).filter(|node| *node != status.id);
-    let is_id_verified = status.members.local.claim().is_none_or(NodeIdClaim::is_serving);
+    let is_id_verified = status.members.local.claim().is_serving();
     let is_out_of_space = storage.is_out_of_space();
     let can_serve = ring.is_some() && is_id_verified && !is_out_of_space;
     NodeReport {
@@ -199,19 +188,6 @@ mod tests {
         assert_eq!(of(usual()), of(NodeReport { epoch: 2, uptime_seconds: 9, keys: 9, store_bytes: 9, ..usual() }));
         assert_ne!(of(usual()), of(NodeReport { corrupt: true, ..usual() }));
         assert_ne!(of(usual()), of(NodeReport { epoch: 0, ..usual() }));
-    }
-
-    #[test]
-    fn failures_that_release_0_8_0_repeats_count_once() {
-        let sender = NodeId::from_bits(1);
-        let failures = WorkFailures { files_lost: true, requests: Some("error".to_owned()), ..WorkFailures::default() };
-        let message = |report| ReportMessage { report, failures: failures.clone(), ..ReportMessage::default() };
-        let repeating =
-            NodeReport { disk_hangs: true, disconnected: vec![sender.to_string()], ..NodeReport::default() };
-
-        let decoded = ReportMessage::decode(&message(repeating).encode(), sender);
-
-        assert_eq!(decoded, Some(message(NodeReport::default())));
     }
 
     #[test]

@@ -18,7 +18,6 @@ use crate::node::operation::MemberState;
 use crate::node::outcomes::readiness::{is_fault_shared, out_of_service};
 use crate::node::ring::adoption;
 use crate::node::ring::rebuild::{self, CopyProgress};
-use crate::peer::claim::NodeIdClaim;
 use crate::runtime::clock;
 
 /// A sync that takes longer indicates a hung disk. The liveness probe then fails, so that the node is restarted.
@@ -170,8 +169,7 @@ fn wrong_zones(status: &StatusState) -> BTreeMap<NodeId, String> {
 
 /// Whether this node is connected to a quorum of every partition, and its id is verified or its store quarantined.
 pub(in crate::node) fn reaches_quorums(status: &StatusState) -> bool {
-    let settled =
-        status.members.local.claim().is_none_or(NodeIdClaim::is_serving) || status.storage.quarantined().is_some();
+    let settled = status.members.local.claim().is_serving() || status.storage.quarantined().is_some();
     settled && status.replica.has_connected_quorums()
 }
 

@@ -1,7 +1,7 @@
 //! Chooses the feeds that a new watch follows, and waits until they are received.
 //!
-//! A watch of one key follows only that key's replicas, and its cursor is a version. A client may still bring
-//! a cursor of release 0.3.0, with a position in every feed. Its key is then followed like a prefix.
+//! A watch of one key follows only that key's replicas, and its cursor is a version. A watch of a prefix
+//! follows all nodes, and its cursor has a position in each feed.
 
 use std::pin::pin;
 use std::time::Instant;
@@ -12,22 +12,16 @@ use protocol::watch::scopes::WatchScope;
 use protocol::watch::single_key;
 
 use super::follow::{FIRST_POLL_WAIT, STRAGGLER_WAIT};
-use super::notice::{WatchQuery, WatchStart};
+use super::notice::WatchQuery;
 use super::state::WatchHub;
 use crate::runtime::clock;
 
-/// Returns the key of a watch of one key.
-pub(super) fn watched_key(query: &WatchQuery) -> Option<Key> {
-    let is_single = query.end.strip_suffix(&[0]) == Some(&query.prefix[..]);
-    if is_single { Key::parse(query.prefix.clone()).ok() } else { None }
-}
-
 pub(super) fn choose(query: &WatchQuery) -> WatchScope {
-    let needs_all_feeds = matches!(&query.start, WatchStart::Cursor(cursor) if cursor.has_feed_positions());
-    match watched_key(query) {
-        Some(key) if !needs_all_feeds => WatchScope::Key(key),
-        _ => WatchScope::Prefix(query.prefix.clone()),
+    let is_single_key = query.end.strip_suffix(&[0]) == Some(&query.prefix[..]);
+    if is_single_key && let Ok(key) = Key::parse(query.prefix.clone()) {
+        return WatchScope::Key(key);
     }
+    WatchScope::Prefix(query.prefix.clone())
 }
 
 /// Waits until the feeds report every future write in a scope that was just added. Returns false at the deadline.

@@ -94,10 +94,11 @@ pub(in crate::node) async fn watch(
     }
 
     let lists_current_values = matches!(query.start, WatchStart::Present);
-    let key_view = scope::watched_key(&query).map(|key| KeyView::new(&key, lists_current_values));
     let scope = scope::choose(&query);
+    let key_view = if let WatchScope::Key(key) = &scope { Some(KeyView::new(key, lists_current_values)) } else { None };
     let WatchQuery { prefix, end, start } = query;
-    let resumes_from_feeds = matches!(&start, WatchStart::Cursor(cursor) if cursor.has_feed_positions());
+    let resumes_from_feeds =
+        key_view.is_none() && matches!(&start, WatchStart::Cursor(cursor) if cursor.has_feed_positions());
 
     // If the feeds are not followed yet, those that reply late start from this client's cursor. It is stored before the
     // subscription, because subscribing starts the polls.
@@ -342,21 +343,16 @@ impl Watcher {
     fn advance_key_view(&mut self, change: &WatchedChange) -> bool {
         let Some(view) = &mut self.key_view else { return true };
         let state = KeyState { stamp: change.seen.stamp, has_value: change.value.is_some() };
-        // A client that follows all feeds gets the key's cursor too, and follows only the replicas next time.
-        view.advance(state) || self.key_feeds.is_none()
+        view.advance(state)
     }
 
     /// Returns the cursor to send now: the version of a single watched key, or else `feed_cursor`, which is set only if
     /// the client has all changes before it. With no cursor, or one that the rate limit withholds, the client is owed
     /// one.
     fn next_cursor(&mut self, feed_cursor: Option<Arc<WatchCursor>>) -> Option<Arc<WatchCursor>> {
-        let key_cursor = self.key_view.as_ref().and_then(|view| view.cursor(clocks::now_micros(&self.hub.members)));
-        // The feed cursor is not valid for a watcher that follows only the replicas of its key.
-        let follows_all_feeds = self.key_feeds.is_none();
-        let candidate = match key_cursor {
-            Some(cursor) => Some(Arc::new(cursor)),
-            None if follows_all_feeds => feed_cursor,
-            None => None,
+        let candidate = match &self.key_view {
+            Some(view) => view.cursor(clocks::now_micros(&self.hub.members)).map(Arc::new),
+            None => feed_cursor,
         };
         let cursor = candidate.and_then(|cursor| self.cursors.admit(cursor, clock::monotonic_now()));
         self.owes_cursor = cursor.is_none();

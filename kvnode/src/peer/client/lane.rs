@@ -136,7 +136,7 @@ impl Lane {
     }
 
     fn pings_periodically(&self) -> bool {
-        self.purpose == ConnectionPurpose::Clients && self.shared.local.claim().is_some()
+        self.purpose == ConnectionPurpose::Clients
     }
 
     pub(super) fn call(&self, request: &PeerRequest, class: TrafficClass, deadline: Instant, sink: ReplySink) {

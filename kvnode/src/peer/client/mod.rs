@@ -28,7 +28,7 @@ use super::clocks::{ClockReference, PeerClockEstimate};
 use super::handshake::LocalIdentity;
 use super::latency::{LatencyRecorder, PeerLatency};
 use super::tls::PeerTls;
-use super::wire::{ConnectionPurpose, PUTS_WIRE_VERSION, TOKENS_WIRE_VERSION};
+use super::wire::{ConnectionPurpose, TOKENS_WIRE_VERSION};
 use super::{CallError, PeerIdentity, PeerReply, PeerRequest, ReplySink, TrafficClass};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
@@ -348,11 +348,6 @@ impl PeerPool {
     /// Returns the wire version of the last handshake with a peer; 0 before the first.
     pub(super) fn wire_version(&self, peer: NodeId) -> u16 {
         self.peers.load().get(&peer).map_or(0, |peer| peer.state.wire_version.load(Ordering::Relaxed))
-    }
-
-    /// Whether a peer understands `Put` and `SettledPuts`, which release 0.8.0 does not.
-    pub(crate) fn takes_puts(&self, peer: NodeId) -> bool {
-        self.wire_version(peer) >= PUTS_WIRE_VERSION
     }
 
     /// Whether a peer ran release 0.8.0 at its last handshake, which does not understand `Tokens`.

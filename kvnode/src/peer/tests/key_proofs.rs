@@ -10,7 +10,7 @@ use crate::peer::wire::{self, Hello, HelloRefusal, Welcome};
 
 fn hello(node: &str, id: u128) -> Hello {
     let identity = PeerIdentity { name: name(node), id: NodeId::from_bits(id) };
-    Hello { versions: 5..=5, cluster: None, identity, purpose: ConnectionPurpose::Clients, process: Some(process()) }
+    Hello { versions: 6..=6, cluster: None, identity, purpose: ConnectionPurpose::Clients, process: Some(process()) }
 }
 
 /// Connects, and returns the side that refused and its reason; `None` if the connection is accepted.
@@ -78,7 +78,7 @@ async fn the_dialer_refuses_an_echo_of_its_own_proof() {
         let mut stream = tokio_rustls::TlsAcceptor::from(ca.tls("a").accept()).accept(tcp).await.expect("TLS");
         let (_, proofs) = wire::decode_hello_with_proofs(receive_message(&mut stream).await.into()).expect("a hello");
         let mut message = BytesMut::new();
-        wire::encode_welcome(&mut message, &Welcome::Accepted { version: 5, hello: hello("a", 1), others: Vec::new() });
+        wire::encode_welcome(&mut message, &Welcome::Accepted { version: 6, hello: hello("a", 1), others: Vec::new() });
         wire::encode_proofs(&mut message, &proofs);
         send_message(&mut stream, &message).await;
         stream
@@ -98,7 +98,7 @@ async fn only_a_clone_with_the_key_can_displace_a_node() {
         let local =
             identity_with_claim("a", 1, &[1], NodeIdClaim::new(lineage, Box::new(|| 3), ProcessRegistry::default()));
         assert!(handshake_refusal(&ca.tls("a"), &local, clone.address).await.is_some());
-        assert_eq!(local.claim().expect("a claim").contested().now_or_never().is_some(), displaces, "{keys:?}");
+        assert_eq!(local.claim().contested().now_or_never().is_some(), displaces, "{keys:?}");
     }
 }
 

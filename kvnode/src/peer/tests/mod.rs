@@ -10,7 +10,7 @@ mod key_proofs;
 mod old_releases;
 mod rejection;
 mod rotation;
-mod wire_version_5;
+mod wire_version_6;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl TestCa {
 
 fn local_identity(node: &str, id: u128, cluster: Option<u128>) -> Arc<LocalIdentity> {
     let identity = PeerIdentity { name: name(node), id: NodeId::from_bits(id) };
-    Arc::new(LocalIdentity::new(identity, cluster.map(ClusterId::from_bits)))
+    Arc::new(LocalIdentity::new(identity, cluster.map(ClusterId::from_bits), NodeIdClaim::verified(rand::random())))
 }
 
 /// Echoes gossip exchanges; keeps all other requests until the test answers them.
@@ -201,9 +201,9 @@ fn identity_with_keys(node: &str, id: u128, keys: &[u8]) -> Arc<LocalIdentity> {
 }
 
 fn identity_with_claim(node: &str, id: u128, keys: &[u8], claim: NodeIdClaim) -> Arc<LocalIdentity> {
-    let local = LocalIdentity::new(PeerIdentity { name: name(node), id: NodeId::from_bits(id) }, None);
+    let local = LocalIdentity::new(PeerIdentity { name: name(node), id: NodeId::from_bits(id) }, None, claim);
     Arc::new(match keys {
-        [] => local.claiming(claim),
-        keys => local.authenticating(claim, Arc::new(PeerTrust::new(keyring(keys)))),
+        [] => local,
+        keys => local.authenticating(Arc::new(PeerTrust::new(keyring(keys)))),
     })
 }

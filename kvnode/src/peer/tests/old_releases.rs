@@ -1,4 +1,4 @@
-//! Peers of releases before 0.4.0 are refused, and the log names the peer and its release.
+//! Peers of releases before 0.9.0 are refused, and the log names the peer and its release.
 //!
 //! The hellos are the bytes that those releases send.
 
@@ -8,15 +8,19 @@ use super::frozen::{receive_message, send_message};
 use super::*;
 use crate::peer::wire::{self, HelloRefusal, Welcome};
 
-const HELLOS: [(&str, &str); 3] = [
-    ("0.1.0", "6b766e5000010001000000000000000000000000000000000000000000000000000000000000000abc01026131"),
+const HELLOS: [(&str, &str); 4] = [
+    ("release 0.1.0", "6b766e5000010001000000000000000000000000000000000000000000000000000000000000000abc01026131"),
     (
-        "0.2.0",
+        "release 0.2.0",
         "6b766e5000010003000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a",
     ),
     (
-        "0.3.0",
+        "release 0.3.0",
         "6b766e5000010004000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a",
+    ),
+    (
+        "a release from 0.4.0 to 0.8.0",
+        "6b766e5000010005000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a",
     ),
 ];
 
@@ -37,8 +41,8 @@ async fn old_dialer_is_refused_by_name() {
             handshake::accept(&mut stream, &local, &session).await.err().expect("refused").to_string()
         };
         let ((welcome, _stream), logged) = tokio::join!(dial, accept);
-        assert_eq!(welcome, Ok(Welcome::Refused(HelloRefusal::Version { versions: 5..=6 })));
-        assert!(logged.starts_with(&format!("a1 refused by this node (it runs release {release}, ")), "{logged}");
+        assert_eq!(welcome, Ok(Welcome::Refused(HelloRefusal::Version { versions: 6..=6 })));
+        assert!(logged.starts_with(&format!("a1 refused by this node (it runs {release}, ")), "{logged}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Encodes the handshake: the dialer's [`Hello`] and the acceptor's [`Welcome`].
 //!
 //! These layouts can never change, because they are read before a version is negotiated. Fields may be appended, and
-//! readers ignore unknown trailing bytes. Everything after the name or the refusal is optional, so that a peer of any
+//! readers ignore unknown trailing bytes. In a hello, everything after the name is optional, so that a peer of any
 //! release can be refused by name.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -88,8 +88,8 @@ pub(crate) enum HelloRefusal {
     /// The dialer reached itself, or a node with a copy of its data directory.
     #[error("it has the same node id: it is this node, or uses a copy of its data directory")]
     SameNode {
-        /// The refusing process; `None` from release 0.1.0.
-        holder: Option<OtherProcess>,
+        /// The refusing process.
+        holder: OtherProcess,
     },
     /// The refusing node has the dialer's name and another id.
     #[error("it is a different node with the same name ({theirs})")]
@@ -143,10 +143,7 @@ pub(crate) fn encode_welcome(out: &mut BytesMut, welcome: &Welcome) {
             out.put_u8(ACCEPTED);
             out.put_u16(*version);
             put_body(out, hello);
-            // Optional fields are known by their position, so the list can only follow the sender's own process.
-            if hello.process.is_some() {
-                put_other_processes(out, others);
-            }
+            put_other_processes(out, others);
         }
         Welcome::Refused(refusal) => {
             out.put_u8(REFUSED);
@@ -172,9 +169,7 @@ fn decode_welcome_fields(reader: &mut Reader) -> Result<Welcome, Malformed> {
         ACCEPTED => {
             let version = reader.u16("wire version")?;
             let hello = decode_body(reader)?;
-            // The list is optional and can only follow the sender's own process. An unreadable list counts as absent.
-            let others =
-                if hello.process.is_some() { decode_other_processes(reader).unwrap_or_default() } else { Vec::new() };
+            let others = decode_other_processes(reader)?;
             Ok(Welcome::Accepted { version, hello, others })
         }
         REFUSED => decode_refusal(reader).map(Welcome::Refused),
@@ -280,7 +275,7 @@ fn decode_body(reader: &mut Reader) -> Result<Hello, Malformed> {
         _ => return Err(Malformed { what: "purpose" }),
     };
     let identity = PeerIdentity { name: decode_name(reader)?, id };
-    // The process is an optional field that old releases omit, so a failure to read it is no error.
+    // Release 0.1.0 sends no process. Its hello must still be read, so that the refusal can name the release.
     let process = decode_process(reader).ok();
     Ok(Hello { versions, cluster: has_cluster.then_some(cluster), identity, purpose, process })
 }
@@ -300,9 +295,7 @@ fn put_refusal(out: &mut BytesMut, refusal: &HelloRefusal) {
         HelloRefusal::Name => out.put_u8(3),
         HelloRefusal::SameNode { holder } => {
             out.put_u8(4);
-            if let Some(holder) = holder {
-                put_other_process(out, holder);
-            }
+            put_other_process(out, holder);
         }
         HelloRefusal::NameTaken { theirs } => {
             out.put_u8(5);
@@ -320,8 +313,7 @@ fn decode_refusal(reader: &mut Reader) -> Result<HelloRefusal, Malformed> {
         1 => HelloRefusal::Version { versions: reader.u16(what)?..=reader.u16(what)? },
         2 => HelloRefusal::Cluster { theirs: ClusterId::from_bits(reader.u128(what)?) },
         3 => HelloRefusal::Name,
-        // The process that holds the id is an optional field, so a failure to read it is no error.
-        4 => HelloRefusal::SameNode { holder: decode_other_process(reader).ok() },
+        4 => HelloRefusal::SameNode { holder: decode_other_process(reader)? },
         5 => HelloRefusal::NameTaken { theirs: NodeId::from_bits(reader.u128(what)?) },
         6 => HelloRefusal::Keyring,
         7 => HelloRefusal::NoProof,

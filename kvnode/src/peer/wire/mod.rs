@@ -35,13 +35,9 @@ type Reader = protocol::reader::Reader<Bytes, Malformed>;
 /// The newest wire version that this release supports.
 pub(crate) const WIRE_VERSION: u16 = 6;
 /// The oldest supported version: that of the previous release.
-pub(crate) const OLDEST_WIRE_VERSION: u16 = 5;
-/// The first version with `Put` and `SettledPuts`.
-pub(crate) const PUTS_WIRE_VERSION: u16 = 6;
+pub(crate) const OLDEST_WIRE_VERSION: u16 = 6;
 /// The first version with `Tokens`.
 pub(crate) const TOKENS_WIRE_VERSION: u16 = 6;
-/// The first version in which the dialing end of a connection answers pings.
-pub(crate) const CHALLENGES_WIRE_VERSION: u16 = 6;
 
 /// Names the release whose newest wire version is `version`.
 pub(crate) fn describe_release(version: u16) -> &'static str {
@@ -50,8 +46,8 @@ pub(crate) fn describe_release(version: u16) -> &'static str {
         2..=3 => "release 0.2.0",
         4 => "release 0.3.0",
         5 => "a release from 0.4.0 to 0.8.0",
-        6 => "release 0.9.0",
-        _ => "a release after 0.9.0",
+        6 => "release 0.9.0 or 0.10.0",
+        _ => "a release after 0.10.0",
     }
 }
 

@@ -65,7 +65,6 @@ fn failure_number(kind: FailureKind) -> u8 {
         FailureKind::StoreFailed => 5,
         FailureKind::NoRing => 6,
         FailureKind::NotReplica => 7,
-        FailureKind::OldReplica => 8,
     }
 }
 
@@ -78,7 +77,7 @@ fn failure_kind(number: u8) -> Option<FailureKind> {
         5 => FailureKind::StoreFailed,
         6 => FailureKind::NoRing,
         7 => FailureKind::NotReplica,
-        8 => FailureKind::OldReplica,
+        // 8 is retired, and must not be used again.
         _ => return None,
     })
 }

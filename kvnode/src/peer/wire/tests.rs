@@ -265,12 +265,10 @@ fn golden_handshakes() {
         HelloRefusal::Version { versions: 3..=4 },
         HelloRefusal::Cluster { theirs: ClusterId::from_bits(0xdef) },
         HelloRefusal::Name,
-        HelloRefusal::SameNode { holder: None },
         HelloRefusal::NameTaken { theirs: NodeId::from_bits(0xabc) },
         HelloRefusal::Other { code: 99 },
     ];
-    let accepted = Welcome::Accepted { version: 1, hello: hello(None, ConnectionPurpose::Clients), others: Vec::new() };
-    let welcomes: Vec<Welcome> = std::iter::once(accepted).chain(refusals.map(Welcome::Refused)).collect();
+    let welcomes = refusals.map(Welcome::Refused);
     for hello in &hellos {
         assert_eq!(decode_hello(hello_bytes(hello)).as_ref(), Ok(hello));
     }
@@ -287,11 +285,9 @@ fn golden_handshakes() {
     6b766e5000010002000000000000000000000000000000000000000000000000000000000000000abc01026131
     6b766e50000100020100000000000000000000000000000def00000000000000000000000000000abc02026131
     6b766e5000010002000000000000000000000000000000000000000000000000000000000000000abc03026131
-    6b766e5000000100010002000000000000000000000000000000000000000000000000000000000000000abc01026131
     6b766e50010100030004
     6b766e50010200000000000000000000000000000def
     6b766e500103
-    6b766e500104
     6b766e50010500000000000000000000000000000abc
     6b766e500163
     ");
@@ -308,7 +304,7 @@ fn golden_processes() {
     let others = vec![reported(ProcessLiveness::Gone, true, later), reported(ProcessLiveness::Alive, false, process)];
     let welcomes = [
         Welcome::Accepted { version: 1, hello: hello.clone(), others },
-        Welcome::Refused(HelloRefusal::SameNode { holder: Some(reported(ProcessLiveness::Connected, true, process)) }),
+        Welcome::Refused(HelloRefusal::SameNode { holder: reported(ProcessLiveness::Connected, true, process) }),
     ];
     assert_eq!(decode_hello(hello_bytes(&hello)).as_ref(), Ok(&hello));
     for welcome in &welcomes {
@@ -351,15 +347,7 @@ fn golden_report_notice_of_version_5() {
 
 #[test]
 fn versions_are_negotiated_down_to_a_common_one() {
-    for (theirs, expected) in [
-        (1..=1, None),
-        (1..=4, None),
-        (1..=5, Some(5)),
-        (5..=5, Some(5)),
-        (3..=6, Some(6)),
-        (6..=7, Some(6)),
-        (7..=8, None),
-    ] {
+    for (theirs, expected) in [(1..=1, None), (1..=5, None), (5..=6, Some(6)), (6..=7, Some(6)), (7..=8, None)] {
         assert_eq!(negotiate_version(&theirs), expected, "{theirs:?}");
     }
 }

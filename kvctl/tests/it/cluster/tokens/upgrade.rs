@@ -1,6 +1,5 @@
-//! Tokens of every kind through an upgrade from release 0.8.0, a rollback and a second upgrade.
+//! Tokens of every kind through an upgrade from the last release, a rollback and a second upgrade.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::super::rolling::run_released;
@@ -33,18 +32,12 @@ fn tokens_survive_an_upgrade_and_a_rollback() {
     let early = local.succeeds("token create early");
     valid.push(local.succeeds("token create mixed --prefix a/"));
     local.succeeds("token revoke early");
-    for line in ["token create two --allow read:a/ --allow read:b/", "token update old1 --rate 5"] {
-        assert!(local.exits(13, line).contains("finish the upgrade"), "{line}");
-    }
+    let two = local.succeeds("token create two --allow read:a/ --allow read:b/");
+    local.succeeds("token update old1 --rate 500");
     check(&valid, &[&early]);
 
     local.succeeds(&roll(&current));
-    let file = fs::read_to_string(local.dir().join("tokens")).unwrap();
-    assert!(file.contains("\nread old1@a/ ") && file.contains("\nmetrics scraper "), "{file}");
-    let two = local.succeeds("token create two --allow read:a/ --allow read:b/");
     valid.push(local.succeeds("token rotate old3"));
-    assert!(local.exits(13, &roll(&previous)).contains("would lose the tokens two"));
-    local.succeeds("token update two --allow read:a/");
     local.succeeds(&roll(&previous));
     check(&[&valid[..], std::slice::from_ref(&two)].concat(), &[&early]);
 

@@ -28,8 +28,6 @@ fn check(nodes: usize, change: impl Fn(&mut CredentialReport), expected: &str) {
     assert_eq!(health.events.len(), health.conditions.len(), "each condition begins once");
     let mut found = vec![format!("{:?}", health.verdict)];
     for condition in &health.conditions {
-        let from_release_0_8_0 = Condition { topic: None, ..condition.clone() };
-        assert_eq!(CredentialTopic::of(&from_release_0_8_0), CredentialTopic::of(condition));
         found.push(CredentialTopic::of(condition).expect("a topic").name.to_owned());
         found.extend(condition.advice.commands.iter().map(|command| command.replace("kvctl ", "")));
     }

@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::{Lane, LanePhase, LaneState, add_to_counter};
-use crate::peer::claim::NodeIdClaim;
 use crate::peer::client::{PeerShared, PoolShared, TIMEOUT_SWEEP_INTERVAL};
 use crate::peer::clocks::{CLOCK_PING_INTERVAL, idle_ping_interval};
 use crate::peer::codec::{self, Frame};
@@ -33,7 +32,7 @@ const MAX_PINGS: usize = 16;
 pub(super) fn ping(queue: &mut SendQueueState<LaneState>, shared: &PoolShared, now: Instant) {
     queue.state.last_ping = Some(now);
     if queue.state.pings.len() < MAX_PINGS {
-        let payload = shared.local.claim().map_or(0, NodeIdClaim::ping_payload);
+        let payload = shared.local.claim().ping_payload();
         queue.state.pings.push_back((now, payload));
         codec::put_ping(&mut queue.outgoing, payload);
     }

@@ -1,4 +1,4 @@
-//! The handshake and messages of wire version 5, which release 0.8.0 speaks. The golden tests in `wire` pin the others.
+//! The handshake and messages of wire version 6, which release 0.9.0 speaks. The golden tests in `wire` pin the others.
 //!
 //! These bytes never change: see the versioning rule in `docs/internals/wire.md`.
 
@@ -18,8 +18,8 @@ use crate::peer::{
     FailureKind, ForwardReply, ForwardedOperation, OperationFailure, PeerReply, PeerRequest, ScanRequest,
 };
 
-const HELLO: &str = "6b766e5000010005000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a";
-const WELCOME: &str = "6b766e5000000500010005000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a00";
+const HELLO: &str = "6b766e5000050006000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a";
+const WELCOME: &str = "6b766e5000000600050006000000000000000000000000000000000000000000000000000000000000000abc010261310000000000000001000000000000000200000000000000030000000000000004047f0000011f0a00";
 
 const STAMP: Stamp = Stamp { time: 0xa1, writer: 0xb2, rmw: 0xc3 };
 const BALLOT: Ballot = Ballot { epoch: EpochNumber(7), round: 8, proposer: 9 };
@@ -105,7 +105,7 @@ fn replies() -> Vec<(String, PeerReply)> {
         continues: true,
         skipped: 0,
     };
-    let failure = OperationFailure { kind: FailureKind::OldReplica, may_be_applied: true, required: 2, received: 1 };
+    let failure = OperationFailure { kind: FailureKind::NotReplica, may_be_applied: true, required: 2, received: 1 };
     let digests = format!("1300010002{}", "00000000000000ab".repeat(64));
     let many = vec![Some(ReplicaReply::Written), None, Some(ReplicaReply::Refused(ReplicaRefusal::DiskFull))];
     let replies = [
@@ -122,7 +122,7 @@ fn replies() -> Vec<(String, PeerReply)> {
             "10000000000000000700000000000000080000000000000009",
             PeerReply::Register(ReplicaReply::Outbid { promised: BALLOT }),
         ),
-        ("0708010201", PeerReply::Forward(ForwardReply::Failed(failure))),
+        ("0707010201", PeerReply::Forward(ForwardReply::Failed(failure))),
         ("0d07", PeerReply::Refused(ReplicaRefusal::Rebuilding)),
         (
             "120000000000000009000000000000000a000000000000000b01000100000000000000a100000000000000b2000000c300016b",
@@ -140,15 +140,15 @@ fn replies() -> Vec<(String, PeerReply)> {
 
 fn release() -> FrozenRelease {
     let (requests, replies) = (requests(), replies());
-    FrozenRelease { wire_version: 5, hello: HELLO, welcome: WELCOME, requests, replies }
+    FrozenRelease { wire_version: 6, hello: HELLO, welcome: WELCOME, requests, replies }
 }
 
 #[tokio::test]
-async fn serves_a_peer_of_version_5() {
+async fn serves_a_peer_of_version_6() {
     release().check_as_dialer().await;
 }
 
 #[tokio::test]
-async fn calls_a_peer_of_version_5() {
+async fn calls_a_peer_of_version_6() {
     release().check_as_acceptor().await;
 }
