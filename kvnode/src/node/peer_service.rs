@@ -16,6 +16,7 @@ use super::coordinator::{dispatch, result_lookup, updates};
 use super::groups::Groups;
 use super::node::Node;
 use super::repair::anti_entropy;
+use super::replica::put_deadlines::PutDeadlines;
 use super::replica::scans::ScanKind;
 use super::replica::{confirmation, fence, pages, shared_message};
 use super::ring::{bootstrap, change};
@@ -24,15 +25,12 @@ use super::tokens::exchange;
 use crate::admission::{PAGE_BYTES, TransferKind};
 use crate::peer::{ForwardedOperation, PeerIdentity, PeerReply, PeerRequest, PeerService, Responder, ScanRequest};
 use crate::runtime::clock;
-use crate::runtime::safeguard::Safeguard;
 use crate::storage::WriteOrigin;
 
 /// The longest that a peer's poll of the change feed may wait.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(10);
 /// The largest value size that `--max-value-size` allows.
 const LARGEST_VALUE_BYTES: usize = 1 << 20;
-/// How long after its deadline a put is still stored, so that one which reached a peer just in time reaches them all.
-const LATE_PUT_GRACE_MICROS: u64 = 1_000_000;
 
 impl PeerService for Node {
     fn handle(&self, from: &PeerIdentity, request: PeerRequest, deadline: Instant, respond: Responder) {
@@ -114,41 +112,39 @@ impl Node {
 
     fn handle_register(&self, from: NodeId, epoch: EpochNumber, request: ReplicaRequest, respond: Responder) {
         debug_assert!(self.is_id_confirmed(), "a replica request got past an unconfirmed node id");
-        if self.has_late_put(from, [&request]) {
-            return respond(PeerReply::Refused(ReplicaRefusal::Expired));
-        }
+        let deadlines = self.put_deadlines(from, [&request]);
         let replica = &self.groups.replica;
         self.groups.coordinator.observe_request(from, &request);
-        fence::execute(replica, epoch, request, WriteOrigin::Client, move |reply| respond(PeerReply::Register(reply)));
+        let respond = move |reply| respond(PeerReply::Register(reply));
+        fence::execute(replica, epoch, request, WriteOrigin::Client, deadlines, respond);
     }
 
     fn handle_register_many(&self, from: NodeId, requests: Vec<(EpochNumber, ReplicaRequest)>, respond: Responder) {
         debug_assert!(self.is_id_confirmed(), "replica requests got past an unconfirmed node id");
-        if self.has_late_put(from, requests.iter().map(|(_, request)| request)) {
-            return respond(PeerReply::Refused(ReplicaRefusal::Expired));
-        }
+        let deadlines = self.put_deadlines(from, requests.iter().map(|(_, request)| request));
         let replica = &self.groups.replica;
         requests.iter().for_each(|(_, request)| self.groups.coordinator.observe_request(from, request));
-        shared_message::execute(replica, requests, move |replies| respond(PeerReply::Many(replies)));
+        shared_message::execute(replica, requests, deadlines, move |replies| respond(PeerReply::Many(replies)));
     }
 
-    /// Whether a message has a put that is long past its deadline. It can wait in a socket while its coordinator is cut
-    /// off or paused, and would then replace the writes of the time between.
-    fn has_late_put<'a>(&self, from: NodeId, requests: impl IntoIterator<Item = &'a ReplicaRequest>) -> bool {
-        let deadlines = requests.into_iter().filter_map(|request| match request {
-            ReplicaRequest::Put { until, .. } => Some(until.saturating_add(LATE_PUT_GRACE_MICROS)),
-            _ => None,
-        });
-        let Some(until) = deadlines.min().filter(|_| Safeguard::LatePutsRefused.is_on()) else { return false };
+    fn put_deadlines<'a>(
+        &self,
+        from: NodeId,
+        requests: impl IntoIterator<Item = &'a ReplicaRequest>,
+    ) -> Option<PutDeadlines> {
+        // Until the peer's clock has been measured, it is taken to be the same as this node's.
+        let time_until = |micros: u64| {
+            let measured = self.groups.parts.peers.time_until(from, micros);
+            measured.unwrap_or_else(|| Duration::from_micros(micros.saturating_sub(clock::wall_micros())))
+        };
+        let deadlines = PutDeadlines::of(requests, time_until, clock::monotonic_now)?;
 
-        let peers = &self.groups.parts.peers;
-        let is_late =
-            peers.time_until(from, until).map_or_else(|| clock::wall_micros() >= until, |left| left.is_zero());
-        if is_late {
-            // The coordinator's clock may have been set back instead. It then sends the put again.
-            peers.ping(from);
+        // If a put seems to have expired, the coordinator's clock may have been set back instead. A ping measures that
+        // clock again, before the coordinator repeats the put.
+        if deadlines.has_expired_put() {
+            self.groups.parts.peers.ping(from);
         }
-        is_late
+        Some(deadlines)
     }
 
     /// Serves a long poll of the change feed. With a follower's `filter`, the reply has only the matching entries, and

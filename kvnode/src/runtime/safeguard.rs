@@ -84,6 +84,8 @@ pub enum Safeguard {
     KeptBallotReads,
     /// Only a key's first replica proposes in round 0.
     RoundZeroOwner,
+    /// A proposer uses round 0 only if its own replica has no vote on the key.
+    RoundZeroOwnVote,
     /// Promises replace the read only if they all report the same version.
     AgreeingPromises,
     /// A proposer asks for deciding votes only after its own vote is granted and durable.
@@ -166,10 +168,12 @@ pub enum Safeguard {
     BothRefusals,
     /// A replica completes the puts that their coordinator does not report as settled.
     UnsettledPutsCompleted,
-    /// A replica refuses a put that arrives long after its deadline.
+    /// A replica drops a put that reaches its disk long after its deadline.
     LatePutsRefused,
     /// A put takes two rounds while its key is busy.
     NoOffersOnBusyKeys,
+    /// The offers of a batch do not wait for the first round of its other puts.
+    OffersSentAtOnce,
     /// A new ring's GC horizon is the time of its creation.
     FirstHorizon,
     /// A process counts as a live duplicate only if it answers a ping.

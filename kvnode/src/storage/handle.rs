@@ -219,6 +219,19 @@ impl Storage {
         self.shared().read_row(keyspace::record_row(partition, key), latest_version, move |_, _, found| done(found));
     }
 
+    /// Reads whether a key has votes, without waiting for queued ones. `done` usually runs before this returns.
+    pub(crate) fn read_has_votes(
+        &self,
+        partition: PartitionId,
+        key: &Key,
+        done: impl FnOnce(Result<bool, ReadError>) + Send + 'static,
+    ) {
+        let row = keyspace::proposal_row(&keyspace::record_row(partition, key));
+        self.shared().read_row(row, SharedStore::visible_version, move |_, _, found| {
+            done(found.map(|votes| votes != Version::NONE));
+        });
+    }
+
     /// Returns a named document as of the last sync, if it exists.
     pub fn document(&self, name: &str) -> Result<Option<Bytes>, ReadError> {
         self.shared().check_not_failed()?;

@@ -162,7 +162,7 @@ pub enum ReplicaRefusal {
     DiskFull,
     /// The replica's store failed, possibly in the middle of a write.
     StoreFailed,
-    /// The request's deadline had passed on arrival.
+    /// The request's deadline had passed on arrival, or passed while a put was waiting for the disk.
     Expired,
 }
 

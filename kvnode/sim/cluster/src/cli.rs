@@ -75,11 +75,18 @@ struct Seeds {
     /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
+    /// Skip the seeds whose plan has no step of this kind, such as HoldBack
+    #[arg(long, value_name = "STEP")]
+    with_step: Option<String>,
 }
 
 impl Seeds {
     fn range(&self) -> Range<u64> {
         self.from..self.from.saturating_add(self.seeds)
+    }
+
+    fn plans(&self) -> impl Iterator<Item = Plan> {
+        self.range().map(Plan::random).filter(|plan| self.with_step.as_ref().is_none_or(|name| plan.has_step(name)))
     }
 }
 
@@ -87,16 +94,16 @@ impl Cli {
     /// Executes the command, and returns whether it succeeded. `stopwatch` gives the real time since any fixed moment.
     pub fn execute(self, out: &mut dyn Write, stopwatch: &dyn Fn() -> Duration) -> io::Result<bool> {
         match self.command {
-            Command::Run { seeds } => run_seeds(seeds.range(), out),
+            Command::Run { seeds } => run_seeds(&seeds, out),
             Command::Replay { seed, logs, without } => {
                 let detail = if logs { TraceDetail::Logs } else { TraceDetail::Events };
                 let outcome = run::execute(Plan { without, ..Plan::random(seed) }, detail);
                 outcome.trace.iter().try_for_each(|line| writeln!(out, "{line}"))?;
                 print_violations(seed, &outcome, out)
             }
-            Command::Refute { safeguards, seeds } => safeguards
-                .into_iter()
-                .try_fold(true, |all, safeguard| Ok(refute(safeguard, seeds.range(), out)? && all)),
+            Command::Refute { safeguards, seeds } => {
+                safeguards.into_iter().try_fold(true, |all, safeguard| Ok(refute(safeguard, &seeds, out)? && all))
+            }
             Command::Scale { nodes, partitions, seed } => {
                 let sizes: Vec<_> =
                     nodes.into_iter().map(|nodes| ClusterSize { nodes: nodes.into(), partitions }).collect();
@@ -113,21 +120,24 @@ fn print_violations(seed: u64, outcome: &RunOutcome, out: &mut dyn Write) -> io:
     Ok(outcome.violations.is_empty())
 }
 
-fn refute(safeguard: Safeguard, seeds: Range<u64>, out: &mut dyn Write) -> io::Result<bool> {
-    let found = safeguards::refute(safeguard, seeds.clone().map(Plan::random));
+fn refute(safeguard: Safeguard, seeds: &Seeds, out: &mut dyn Write) -> io::Result<bool> {
+    let found = safeguards::refute(safeguard, seeds.plans());
     match &found {
         Some((seed, violations)) => writeln!(out, "without {safeguard:?}, seed {seed} fails: {}", violations[0])?,
-        None => writeln!(out, "without {safeguard:?}, no seed of {seeds:?} fails")?,
+        None => writeln!(out, "without {safeguard:?}, no seed of {:?} fails", seeds.range())?,
     }
     Ok(found.is_some())
 }
 
-fn run_seeds(seeds: Range<u64>, out: &mut dyn Write) -> io::Result<bool> {
+fn run_seeds(seeds: &Seeds, out: &mut dyn Write) -> io::Result<bool> {
     let mut counts = BTreeMap::new();
+    let mut executed = 0;
     let mut failed = 0;
     let mut slowest = (Duration::ZERO, 0);
-    for seed in seeds.clone() {
-        let outcome = run::execute(Plan::random(seed), TraceDetail::Nothing);
+    for plan in seeds.plans() {
+        let seed = plan.seed;
+        let outcome = run::execute(plan, TraceDetail::Nothing);
+        executed += 1;
         failed += u64::from(!print_violations(seed, &outcome, out)?);
         slowest = slowest.max((outcome.longest_wait, seed));
         for (name, count) in outcome.counts {
@@ -138,6 +148,6 @@ fn run_seeds(seeds: Range<u64>, out: &mut dyn Write) -> io::Result<bool> {
     writeln!(out, "{:>6} {:>12}", "seeds", "times")?;
     counts.iter().try_for_each(|(name, (runs, times))| writeln!(out, "{runs:>6} {times:>12} {name}"))?;
     writeln!(out, "the longest bounded wait was {:.0?}, in seed {}", slowest.0, slowest.1)?;
-    writeln!(out, "{} seeds from {}, {failed} failed", seeds.end - seeds.start, seeds.start)?;
-    Ok(failed == 0)
+    writeln!(out, "{executed} seeds from {}, {failed} failed", seeds.from)?;
+    Ok(executed > 0 && failed == 0)
 }

@@ -93,7 +93,7 @@ async fn send_random_request(sim: &Sim, caller: &mut Caller) {
     }
 }
 
-async fn write(sim: &Sim, caller: &mut Caller, key: &str, (conditional_percent, named_percent): (u32, u32)) {
+pub(crate) async fn write(sim: &Sim, caller: &mut Caller, key: &str, (conditional_percent, named_percent): (u32, u32)) {
     let workload = &sim.plan.workload;
     let random = &mut caller.random;
     let known = match random.random_range(0..12) {
@@ -109,7 +109,8 @@ async fn write(sim: &Sim, caller: &mut Caller, key: &str, (conditional_percent, 
     let is_delete = condition != WriteCondition::Absent && random.random_ratio(1, 5);
     let has_ttl = !is_delete && random.random_ratio(workload.ttl_percent, 100);
     let ttl = has_ttl.then(|| Duration::from_secs(pick(random, &[1, 2, 5, 20, 3600])));
-    let pending_write = PendingWrite::begin(sim, key, is_delete, condition, ttl);
+    let pending_write =
+        PendingWrite { timeout: caller.timeout, ..PendingWrite::begin(sim, key, is_delete, condition, ttl) };
     let consistency = if random.random_ratio(workload.all_percent, 100) { "all" } else { "quorum" };
     let may_be_named = condition != WriteCondition::None || happens(random, workload.standard_percent);
     if !may_be_named || !random.random_ratio(named_percent, 100) {
@@ -134,6 +135,7 @@ fn any_earlier_value(sim: &Sim, random: &mut StdRng, key: &str) -> Option<(Write
 pub(crate) struct PendingWrite<'a> {
     sim: &'a Sim,
     value: WriteId,
+    timeout: Option<Duration>,
 }
 
 impl<'a> PendingWrite<'a> {
@@ -155,7 +157,7 @@ impl<'a> PendingWrite<'a> {
             verdict: WriteOutcome::Unknown,
             plain_through: None,
         });
-        Self { sim, value: writes.len() - 1 }
+        Self { sim, value: writes.len() - 1, timeout: None }
     }
 
     fn history_entry(&self) -> RecordedWrite {
@@ -179,8 +181,10 @@ impl<'a> PendingWrite<'a> {
         let RecordedWrite { key, is_delete, condition, ttl, .. } = self.history_entry();
         let value = self.value;
         let ttl_text = ttl.map(|ttl| format!("&ttl={}s", ttl.as_secs())).unwrap_or_default();
-        let line =
-            format!("{} /v1/kv/{key}?consistency={consistency}{ttl_text}", if is_delete { "DELETE" } else { "PUT" });
+        let timeout_text =
+            self.timeout.map(|timeout| format!("&timeout={}ms", timeout.as_millis())).unwrap_or_default();
+        let method = if is_delete { "DELETE" } else { "PUT" };
+        let line = format!("{method} /v1/kv/{key}?consistency={consistency}{ttl_text}{timeout_text}");
         let request = SimRequest::new(line).body(if is_delete { String::new() } else { value.to_string() });
         match (condition, etag) {
             (WriteCondition::None, _) => request,
@@ -263,6 +267,12 @@ pub(crate) async fn put_batch(sim: &Sim, node: usize, keys: &[&str], ttl: Option
     let pending_writes =
         keys.iter().zip(ttls).map(|(key, ttl)| PendingWrite::begin(sim, key, false, WriteCondition::None, ttl));
     send_batch(sim, node, pending_writes.collect()).await;
+}
+
+/// Starts a batch that puts all keys, and does not wait for it.
+pub(crate) fn begin_batch(sim: &Rc<Sim>, node: usize, keys: &'static [&str]) {
+    let client_sim = Rc::clone(sim);
+    sim.spawn_client(async move { put_batch(&client_sim, node, keys, None).await });
 }
 
 pub(crate) async fn delete_batch(sim: &Sim, node: usize, keys: &[&str]) {

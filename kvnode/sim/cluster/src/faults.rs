@@ -17,29 +17,36 @@ use serde_json::json;
 use crate::clients::{self, COLD_KEYS};
 use crate::plan::{NODE_NAMES, ScenarioStep};
 use crate::run::{Sim, sleep_millis};
-use crate::{churn, crowd, failed_puts, health, nodes, operator, recovery};
+use crate::{churn, crowd, failed_puts, health, late_messages, nodes, operator, recovery};
 
 impl ScenarioStep {
     /// Whether requests may fail from this step on, although they would have succeeded just before it.
     fn begins_fault(&self) -> bool {
         use ScenarioStep::*;
         let stops_node = matches!(self, Kill(_) | PowerCut(_) | KillAll | Stop(_) | Restart(_) | Pause(_));
-        let harms_network =
-            matches!(self, Cut(..) | Isolate(_) | CutStreams(_) | Degrade { .. } | ResetConnections(_) | Lossy(_));
-        stops_node || harms_network || matches!(self, Disk(..) | Wipe(_) | DeleteFiles(_) | Truncate(_) | Miscount(_))
+        let harms_links = matches!(self, Cut(..) | Isolate(_) | CutStreams(_) | Degrade { .. } | Lossy(_));
+        let harms_connections = matches!(self, ResetConnections(_) | HoldBack { .. } | DropHeldConnections(_));
+        let harms_store = matches!(self, Disk(..) | Wipe(_) | DeleteFiles(_) | Truncate(_) | Miscount(_));
+        stops_node || harms_links || harms_connections || harms_store
+    }
+}
+
+/// Records a step in the trace, and reports to the checks any fault that it begins.
+fn note_step(sim: &Sim, step: ScenarioStep) {
+    use ScenarioStep::*;
+    sim.trace(format_args!("{step:?}"));
+    if step.begins_fault() {
+        sim.client_results.note_new_fault();
+    }
+    if let Truncate(index) | Corrupt(index) | BreakBlock(index) = step {
+        sim.nodes.get(index).is_damaged.set(true);
     }
 }
 
 pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
     use ScenarioStep::*;
     let node = |index| sim.nodes.get(index);
-    sim.trace(format_args!("{step:?}"));
-    if step.begins_fault() {
-        sim.client_results.note_new_fault();
-    }
-    if let Truncate(index) | Corrupt(index) | BreakBlock(index) = step {
-        node(index).is_damaged.set(true);
-    }
+    note_step(sim, step);
     match step {
         RestSeconds(seconds) => sim.resting_until.set(Some(time::now() + Duration::from_secs(seconds))),
         ExpectPrompt => expect_promptness(sim).await,
@@ -64,6 +71,8 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
             net::set_quality(Quality { most_delay_micros: delay_millis * 1000, loss_percent });
         }
         ResetConnections(index) => net::reset_connections(node(index).host),
+        HoldBack { node: index, overtaken_by } => net::hold_back(node(index).host, overtaken_by),
+        DropHeldConnections(index) => net::drop_held_connections(node(index).host),
         Lossy(index) => net::set_lossy_host(node(index).host, 20),
         WatchAt(index) => move_watchers(sim, index),
         Heal => {
@@ -90,6 +99,8 @@ pub(crate) async fn execute(sim: &Rc<Sim>, step: ScenarioStep) {
         Reclaim(index) => drop(operator::post_to(sim, index, "reclaim", None).await),
         PutCold(index) => clients::put_batch(sim, index, &COLD_KEYS, Some(Duration::from_secs(1800))).await,
         BeginColdWrites(index) => failed_puts::begin_cold_writes(sim, index),
+        BeginColdBatch { node, first, count } => clients::begin_batch(sim, node, &COLD_KEYS[first..first + count]),
+        Burst { node, round } => late_messages::begin_burst(sim, node, round),
         SwapCold(index) => clients::compare_and_swap_all(sim, index, &COLD_KEYS).await,
         RaceCold => race_for_cold_keys(sim).await,
         Churn(index) => churn::create_garbage(sim, index).await,

@@ -4,7 +4,7 @@
 //! `clients`, `crowd` and `watchers` use the REST API through `http`. `history` and `linearizable` check what they saw,
 //! `stores` what the disks hold, and `recovery`, `new_writes` and `full_disks` that the cluster works after the faults.
 //! `retries` repeats requests as the shipped clients do, and `promptness` bounds their waits.
-//! `failed_puts` bounds how late a put can take effect.
+//! `failed_puts` bounds how late a put can take effect, and `late_messages` delivers requests after their timeout.
 //! `health` checks the verdict against the faults, and `failing_nodes` against what the clients saw.
 //! `scale` measures large clusters. `docs/internals/simulator.md` says how to use it.
 
@@ -20,6 +20,7 @@ mod full_disks;
 mod health;
 mod history;
 mod http;
+mod late_messages;
 mod linearizable;
 mod new_writes;
 mod nodes;

@@ -16,7 +16,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use crate::ambush::{Ambush, AmbushFault, AmbushTrigger};
 use crate::retries::Timing::{self, Behind, Right, Untimed, Wrong};
-use crate::themes;
+use crate::{late_messages, themes};
 
 /// The nodes. The letter is the zone, and a node is identified by its index here.
 pub(crate) const NODE_NAMES: [&str; 6] = ["a1", "b1", "c1", "c2", "a2", "b2"];
@@ -68,6 +68,14 @@ pub(crate) enum ScenarioStep {
     /// Loses a fifth of one node's packets.
     Lossy(usize),
     ResetConnections(usize),
+    /// Holds back the requests on a node's open connections to its peers. Later connections work, and the held requests
+    /// arrive once this many of their segments have overtaken them, or at the next `Heal`.
+    HoldBack {
+        node: usize,
+        overtaken_by: u32,
+    },
+    /// Resets the held connections at the node's own end, so that it opens new ones at once.
+    DropHeldConnections(usize),
     /// Resets the clients' connections. Until the next `Heal`, all watchers reconnect to this node.
     WatchAt(usize),
     Heal,
@@ -106,6 +114,17 @@ pub(crate) enum ScenarioStep {
     PutCold(usize),
     /// Starts plain writes of all cold keys through a node, and does not wait for them.
     BeginColdWrites(usize),
+    /// Starts one batch that puts `count` cold keys, from the one with the index `first` on.
+    BeginColdBatch {
+        node: usize,
+        first: usize,
+        count: usize,
+    },
+    /// Starts a few requests with short timeouts through a node, on keys that only this round uses.
+    Burst {
+        node: usize,
+        round: usize,
+    },
     /// Writes each cold key on the condition that it has not changed.
     SwapCold(usize),
     /// Conditionally writes each cold key, like `SwapCold`, but through all nodes at once.
@@ -289,8 +308,14 @@ impl Plan {
             5 => single_node(theme, &plan),
             6 if theme.random() => themes::crowded_key(&mut theme, &plan),
             7 if theme.random() => themes::failed_coordinator(&mut theme, &plan),
+            6..=8 if theme.random_ratio(2, 3) => late_messages::plan(&mut theme, &plan),
             _ => plan,
         }
+    }
+
+    /// Whether the plan has a step whose variant has this name.
+    pub(crate) fn has_step(&self, name: &str) -> bool {
+        self.steps.iter().any(|step| format!("{step:?}").split(['(', ' ']).next() == Some(name))
     }
 
     pub(crate) fn has_wrong_clock(&self) -> bool {
@@ -399,10 +424,7 @@ impl StepGenerator {
             FaultKind::Partition => {
                 (vec![pick(random, &[Cut(node, other), Cut(other, node), Isolate(node)])], Some(Heal))
             }
-            FaultKind::Network => {
-                let degrade = Degrade { delay_millis: pick(random, &[10, 300]), loss_percent: pick(random, &[1, 20]) };
-                (vec![pick(random, &[degrade, Lossy(node), WatchAt(node), ResetConnections(node)])], Some(Heal))
-            }
+            FaultKind::Network => (network_fault(random, node), Some(Heal)),
             FaultKind::Clock => {
                 let ahead_seconds = pick(random, &[0, 3, -3, -90, 7200, 7200, -7200]);
                 (vec![SetClock { node: self.clock_node, ahead_seconds }], None)
@@ -446,6 +468,18 @@ impl StepGenerator {
             self.kinds.retain(|other| *other != kind);
         }
     }
+}
+
+/// Returns steps that harm the network without cutting a link.
+fn network_fault(random: &mut StdRng, node: usize) -> Vec<ScenarioStep> {
+    use ScenarioStep::*;
+    let hold = HoldBack { node, overtaken_by: random.random_range(1..100) };
+    if random.random_ratio(1, 4) {
+        return vec![hold, WaitMillis(pick(random, &[50, 2100])), DropHeldConnections(node)];
+    }
+
+    let degrade = Degrade { delay_millis: pick(random, &[10, 300]), loss_percent: pick(random, &[1, 20]) };
+    vec![pick(random, &[degrade, Lossy(node), WatchAt(node), ResetConnections(node), hold])]
 }
 
 /// Returns steps that kill one node or all of them in the middle of a write.

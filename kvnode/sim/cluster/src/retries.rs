@@ -50,6 +50,10 @@ pub(crate) struct Caller {
     /// The shares of requests that belong to the client's session, and that the proxy holds back, in percent.
     pub(crate) session_percent: u32,
     pub(crate) held_percent: u32,
+    /// The node that gets all requests. Without it, each request goes to a random node.
+    pub(crate) only_node: Option<usize>,
+    /// The `timeout` parameter of the client's writes.
+    pub(crate) timeout: Option<Duration>,
     id: usize,
     sequence: u64,
     /// The last `Kv-Time`, and when it arrived.
@@ -104,6 +108,8 @@ impl Caller {
             timing: workload.timings[id % workload.timings.len()],
             session_percent: workload.session_percent,
             held_percent: workload.held_percent,
+            only_node: None,
+            timeout: None,
             id,
             sequence: 0,
             cluster_time: (Host::OUTSIDE.wall_micros() / 1_000_000, time::now()),
@@ -112,7 +118,7 @@ impl Caller {
     }
 
     pub(crate) fn pick_node(&mut self) -> usize {
-        self.random.random_range(0..self.sim.plan.hosts)
+        self.only_node.unwrap_or_else(|| self.random.random_range(0..self.sim.plan.hosts))
     }
 
     fn cluster_seconds(&self) -> u64 {

@@ -50,7 +50,8 @@ pub(crate) enum Rule {
     /// Guarantee 3: once a tombstone is dropped anywhere, no replica stores or serves an older value, or holds a
     /// proposal of one. A removed node may finish an old write, but must not serve it if it returns.
     Deleted,
-    /// An ETag never names two values of a key, on any disk or in a cluster that replaces this one.
+    /// An ETag never names two values of a key, or a value and a delete, on any disk or in a cluster that replaces
+    /// this one.
     UniqueEtags,
     /// Guarantee 8: a key's versions in a cluster that replaces this one are higher than any in this one.
     RisingVersions,

@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 84] = [
+const ALL_SAFEGUARDS: [Safeguard; 86] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -47,6 +47,7 @@ const ALL_SAFEGUARDS: [Safeguard; 84] = [
     Safeguard::ReadFromFullReplicas,
     Safeguard::KeptBallotReads,
     Safeguard::RoundZeroOwner,
+    Safeguard::RoundZeroOwnVote,
     Safeguard::AgreeingPromises,
     Safeguard::OwnVoteFirst,
     Safeguard::MajorityOfTwo,
@@ -90,6 +91,7 @@ const ALL_SAFEGUARDS: [Safeguard; 84] = [
     Safeguard::UnsettledPutsCompleted,
     Safeguard::LatePutsRefused,
     Safeguard::NoOffersOnBusyKeys,
+    Safeguard::OffersSentAtOnce,
     Safeguard::FirstHorizon,
     Safeguard::LivenessChallenges,
 ];

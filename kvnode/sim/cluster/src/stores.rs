@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use kvsim_daemon::rows::{self, Row};
 use kvsim_world::disk::{self, Changes, Fault, StoreId};
+use kvsim_world::host::Host;
 use protocol::id::{EpochNumber, NodeId, PartitionId};
 use protocol::key::Key;
 use protocol::quorum::Consistency;
@@ -62,7 +63,8 @@ struct KeyFacts {
     chosen: Stamp,
     /// The highest tombstone that tombstone GC dropped on any replica.
     dropped: Stamp,
-    values: BTreeMap<Stamp, Content>,
+    /// The first content that any disk stored under each stamp.
+    contents: BTreeMap<Stamp, Content>,
     accepted_by: BTreeMap<Ballot, BTreeSet<NodeId>>,
 }
 
@@ -170,7 +172,10 @@ impl DurableStores {
                     self.check_served_values(sim, store_id);
                     moment
                 }
-                Row::Hint => Some(AmbushTrigger::Hint),
+                Row::Hint(key, record) => {
+                    self.check_one_content_per_stamp(sim, &key, &record);
+                    Some(AmbushTrigger::Hint)
+                }
                 Row::Totals(totals) => {
                     self.stores.entry(store_id).or_default().totals = totals;
                     None
@@ -214,7 +219,7 @@ impl DurableStores {
             }
             _ => false,
         };
-        if fault.is_below_floor() && (matches!(row, Row::Hint) || (is_new_value && fault != Fault::Low)) {
+        if fault.is_below_floor() && (matches!(row, Row::Hint(..)) || (is_new_value && fault != Fault::Low)) {
             sim.fail(
                 Rule::DiskSpace,
                 format!("{} stores a value or a hint while its disk is {fault:?}", store_node_name(store_id)),
@@ -286,7 +291,7 @@ impl DurableStores {
             // A forced recovery may lose writes, but their ETags must never be reused.
             self.keys
                 .values_mut()
-                .for_each(|it| *it = KeyFacts { values: std::mem::take(&mut it.values), ..KeyFacts::default() });
+                .for_each(|it| *it = KeyFacts { contents: std::mem::take(&mut it.contents), ..KeyFacts::default() });
         }
         self.epochs.insert(number, ring);
     }
@@ -318,8 +323,27 @@ impl DurableStores {
         }
     }
 
+    /// Checks that all records and hints of a key with one stamp have the same content. Replicas compare only stamps, so
+    /// no read or repair would ever remove a difference. The one exception is the tombstone of an expired value.
+    fn check_one_content_per_stamp(&mut self, sim: &Sim, key: &Key, record: &Record) {
+        let stamp = record.stamp;
+        let facts = self.keys.entry(key.clone()).or_default();
+        let first = facts.contents.entry(stamp).or_insert_with(|| record.content.clone());
+
+        let is_erasure = match (&*first, &record.content) {
+            (Content::Value(value), Content::Tombstone) => {
+                value.expires_at.is_some_and(|end| end <= Host::OUTSIDE.wall_micros() || sim.plan.has_wrong_clock())
+            }
+            _ => false,
+        };
+        if *first != record.content && !is_erasure {
+            sim.fail(Rule::UniqueEtags, format!("{}: two different records are stored as {stamp}", key_as_str(key)));
+        }
+    }
+
     fn on_record(&mut self, sim: &Sim, store_id: StoreId, key: &Key, record: &Record) -> AmbushTrigger {
         failed_puts::check(sim, self, key, record.stamp);
+        self.check_one_content_per_stamp(sim, key, record);
         let is_removed = self.is_removed(store_id);
         let was_proposed = self.stores.values().any(|store| store.proposed.get(key) == Some(&record.stamp));
         let store = self.stores.entry(store_id).or_default();
@@ -343,13 +367,10 @@ impl DurableStores {
             );
             fail(sim, Rule::Deleted, key, &text);
         }
-        if version.is_value && *facts.values.entry(stamp).or_insert_with(|| record.content.clone()) != record.content {
-            sim.fail(Rule::UniqueEtags, format!("{}: two different values are stored as {stamp}", key_as_str(key)));
-        }
         // The clients of these keys never write a value twice.
         let is_unique_put = version.is_value && stamp.rmw == 0 && key.as_bytes().starts_with(b"k/");
         let is_same_put = |(other, content): (&Stamp, &Content)| *other != stamp && *content == record.content;
-        if is_unique_put && facts.values.iter().any(is_same_put) {
+        if is_unique_put && facts.contents.iter().any(is_same_put) {
             sim.fail(Rule::AtMostOnce, format!("{}: a put is stored under a second stamp, {stamp}", key_as_str(key)));
         }
         // A deciding vote stores the record instead of the proposal, so `on_votes` does not count it.

@@ -8,6 +8,7 @@ use kvsim_world::disk::Fault;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
+use crate::clients::COLD_KEYS;
 use crate::plan::ScenarioStep::{self, *};
 use crate::plan::{NODE_NAMES, Plan, Workload, pick};
 
@@ -47,6 +48,7 @@ fn single_fault(random: &mut StdRng, members: usize) -> Vec<ScenarioStep> {
             let running = WaitMillis(pick(random, &[5, 100]));
             return excused([Pause(node), paused, Resume(node), running].repeat(10));
         }
+        2 if random.random() => (excused(overlapping_batches_beside_a_pause(random, members, node)), Resume(node)),
         2 => (excused(vec![Pause(node)]), Resume(node)),
         3 => (excused(vec![Lossy(node)]), Heal),
         4 => (excused(others.map(|other| Cut(node, other)).collect()), Heal),
@@ -66,6 +68,15 @@ fn single_fault(random: &mut StdRng, members: usize) -> Vec<ScenarioStep> {
     steps
 }
 
+/// Pauses a node, and at once has another node write busy and quiet keys twice, in batches and alone.
+fn overlapping_batches_beside_a_pause(random: &mut StdRng, members: usize, paused: usize) -> Vec<ScenarioStep> {
+    let writer = (paused + random.random_range(1..members)) % members;
+    let busy = BeginColdBatch { node: paused, first: random.random_range(0..4), count: 2 };
+    let mixed = BeginColdBatch { node: writer, first: 0, count: COLD_KEYS.len() };
+    let between = WaitMillis(random.random_range(0..15));
+    vec![WaitMillis(1200), busy, WaitMillis(100), Pause(paused), mixed, between, BeginColdWrites(writer)]
+}
+
 pub(crate) fn rolling_restart(members: usize) -> Vec<ScenarioStep> {
     (0..members).flat_map(|node| [Excuse(node), Restart(node), ExpectPrompt]).collect()
 }
@@ -74,12 +85,13 @@ pub(crate) fn rolling_restart(members: usize) -> Vec<ScenarioStep> {
 pub(crate) fn failed_coordinator(random: &mut StdRng, plan: &Plan) -> Plan {
     let node = random.random_range(0..plan.members);
     let other = (node + random.random_range(1..plan.members)) % plan.members;
-    let (fault, ending) = match random.random_range(0..6) {
+    let (fault, ending) = match random.random_range(0..7) {
         0 => (vec![Kill(node)], vec![Start(node)]),
         1 => (vec![PowerCut(node)], vec![Start(node)]),
         2 => (vec![Isolate(node)], vec![Heal]),
         3 => (vec![CutStreams(node)], vec![Heal]),
         4 => (vec![Pause(node)], vec![Resume(node)]),
+        5 => (vec![Disk(node, pick(random, &[Fault::Hung, Fault::HungSyncs]))], vec![Disk(node, Fault::None)]),
         _ => (vec![Isolate(node), Pause(node)], vec![Heal, Resume(node)]),
     };
 

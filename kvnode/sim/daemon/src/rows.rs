@@ -21,7 +21,7 @@ pub enum Row {
     Record(Key, Option<Record>),
     Votes(Key, Option<Acceptor>),
     Document(String, Option<Bytes>),
-    Hint,
+    Hint(Key, Record),
     /// The numbers of records and tombstones.
     Totals([u64; 2]),
     Other,
@@ -59,11 +59,13 @@ pub fn decode(row: &Bytes, stored: Option<&Bytes>, batch: &[(Bytes, Option<Bytes
         Content::Value(value) => Some(value.bytes),
         Content::Tombstone => None,
     };
+    if let Some((_, key)) = keyspace::parse_hint(row) {
+        return record().map_or(Row::Other, |record| Row::Hint(key, record));
+    }
     match (keyspace::key_of_row(row), keyspace::parse_document(row)) {
         (Some(key), _) if keyspace::is_record(row) => Row::Record(key, record()),
         (Some(key), _) => Row::Votes(key, bytes().and_then(proposal::decode)),
         (_, Some(name)) if CHECKED_DOCUMENTS.contains(&name) => Row::Document(name.to_owned(), bytes()),
-        _ if stored.is_some() && keyspace::parse_hint(row).is_some() => Row::Hint,
         _ if *row == keyspace::totals_row() => {
             Row::Totals(stored.and_then(|it| counter::decode(row, it)).expect("intact totals"))
         }

@@ -101,7 +101,7 @@ async fn vote_locally(
     let request = request::build_replica_request(ReplicaRequestKind::Accept, route, key, payload);
     let (reply_tx, reply_rx) = oneshot::channel();
     let on_reply = |reply| drop(reply_tx.send(reply));
-    fence::execute(&coordinator.replica, route.epoch_number(), request, WriteOrigin::Client, on_reply);
+    fence::execute(&coordinator.replica, route.epoch_number(), request, WriteOrigin::Client, None, on_reply);
 
     // The other replicas count on this vote being durable. Only the test that proves this skips the wait.
     if !Safeguard::OwnVoteFirst.is_on() {

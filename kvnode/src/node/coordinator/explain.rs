@@ -54,7 +54,7 @@ async fn query_version(
     let request = ReplicaRequest::ReadVersion { partition: route.partition, key: key.clone() };
     let reply = if route.is_self(replica) {
         let (done, response) = tokio::sync::oneshot::channel();
-        local::execute(&coordinator.storage, request, WriteOrigin::Client, move |reply| drop(done.send(reply)));
+        local::execute(&coordinator.storage, request, WriteOrigin::Client, None, move |reply| drop(done.send(reply)));
         clock::until(deadline, response).await?.ok()?
     } else {
         let request = PeerRequest::Register { epoch: route.epoch_number(), request };

@@ -8,7 +8,7 @@
 //!
 //! Conditional writes and updates enter at `updates`. `conditional` chooses their proposer with the help of
 //! `contention`, and `handover` brings them there. `queued_writes` queues them in `turns` for `proposer`, which uses
-//! `deciding_vote`, and `result_lookup` with `result_cache`.
+//! `round_zero`, `deciding_vote`, and `result_lookup` with `result_cache`.
 
 pub(super) mod batch;
 mod client_results;
@@ -33,6 +33,7 @@ mod queued_writes;
 mod request;
 mod result_cache;
 pub(super) mod result_lookup;
+mod round_zero;
 mod route;
 mod routing;
 mod scan_plan;

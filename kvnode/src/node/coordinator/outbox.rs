@@ -17,6 +17,7 @@ use crate::node::replica::state::Replica;
 use crate::node::replica::{fence, shared_message};
 use crate::peer::client::PeerPool;
 use crate::peer::{CallError, MAX_SHARED_REQUESTS, PeerReply, PeerRequest, TrafficClass};
+use crate::runtime::safeguard::Safeguard;
 use crate::storage::WriteOrigin;
 
 /// Maximum key and value bytes per shared message: enough to make its overhead negligible, and quick to send.
@@ -84,6 +85,12 @@ impl OutgoingRequest {
         )
     }
 
+    /// Whether a batch may hold the request back. An offer already has its stamp, so while it waited, a later put of its
+    /// key could reach a peer first. That peer would refuse the offer, which fails if the other peer is silent.
+    fn may_wait(&self) -> bool {
+        self.recipient.ask != ReplicaRequestKind::Offer || !Safeguard::OffersSentAtOnce.is_on()
+    }
+
     /// Returns the bytes that the request adds to a shared message; `None` if it needs its own.
     fn shared_bytes(&self) -> Option<usize> {
         let (key, record) = match &self.request {
@@ -144,9 +151,8 @@ impl FollowUpSender {
         match self {
             Self::Now(links) => links.send(outbox),
             Self::After(round) => {
-                // While the round holds requests back, it takes them all, and nothing is left to send.
                 if let Some(held) = round.held.lock().as_mut() {
-                    held.append(&mut outbox);
+                    held.extend(outbox.extract_if(.., |outgoing| outgoing.may_wait()));
                 }
                 round.links.send(outbox);
             }
@@ -278,7 +284,7 @@ impl ReplicaTransport {
     fn send_alone(&self, outgoing: OutgoingRequest, follow_up: FollowUpSender) {
         let OutgoingRequest { node, epoch, request, deadline, origin, recipient, .. } = outgoing;
         if node == self.id {
-            return fence::execute(&self.replica, epoch, request, origin, move |reply| {
+            return fence::execute(&self.replica, epoch, request, origin, None, move |reply| {
                 follow_up.deliver(recipient, Ok(reply));
             });
         }
@@ -307,7 +313,7 @@ impl ReplicaTransport {
             group.into_iter().map(|outgoing| ((outgoing.epoch, outgoing.request), outgoing.recipient)).unzip();
         let done = move |result| follow_up.deliver_all(recipients, result);
         if node == self.id {
-            shared_message::execute(&self.replica, requests, move |replies| done(Ok(PeerReply::Many(replies))));
+            shared_message::execute(&self.replica, requests, None, move |replies| done(Ok(PeerReply::Many(replies))));
         } else if self.members.is_usable(node) {
             self.peers.call(node, &PeerRequest::Many(requests), TrafficClass::Client, deadline, Box::new(done));
         } else {

@@ -24,7 +24,7 @@ use super::request::{self, RequestPayload, VersionedRecord};
 use super::route::KeyRoute;
 use super::state::Coordinator;
 use super::write::{self, WriteInput};
-use super::{failure, forward, hedging, result_lookup};
+use super::{failure, forward, hedging, result_lookup, round_zero};
 use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, OperationOptions, UpdateReceipt, WriteReceipt};
 use crate::peer::FailureKind;
@@ -209,16 +209,7 @@ impl Proposer {
             return cas.resume(kept);
         }
 
-        // No promise protects round 0 from a second proposer, so that round is reserved for the key's first replica.
-        let owns_round_zero = self.route.nodes().first() == Some(&coordinator.id);
-        if !owns_round_zero && Safeguard::RoundZeroOwner.is_on() {
-            return None;
-        }
-
-        // Ballots of round 0 differ only in their proposer number. It includes how often this node has started, so that
-        // a restart never repeats a ballot. Without such a unique number, round 0 cannot be used.
-        let start_count = coordinator.members.local.claim().process().start;
-        let proposer_number = coordinator.key_queues.next_proposer_number(start_count)?;
+        let proposer_number = round_zero::next_proposer_number(coordinator, &self.route)?;
         Some(cas.try_round_zero(proposer_number))
     }
 
@@ -408,6 +399,10 @@ impl Proposer {
             // A vote is left pending only at shutdown.
             VoteProgress::Pending => return cas.on_failure(),
         };
+
+        if is_probe && !round_zero::has_no_own_vote(&self.coordinator, &self.route, &self.key, &voters.replicas).await {
+            return cas.on_outbid(Ballot::ZERO);
+        }
 
         // Paxos must finish a proposal that was already accepted. Only the simulator drops it, to prove that.
         if !Safeguard::Reproposal.is_on() {

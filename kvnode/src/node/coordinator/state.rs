@@ -116,7 +116,7 @@ impl Coordinator {
             activities: KeyActivities::new(rand::random()),
             results: ResultCache::load(&parts.storage),
             settled: SettledExpiries::default(),
-            busy_keys: BusyKeys::default(),
+            busy_keys: BusyKeys::new(clock::monotonic_now()),
             unsettled_puts: UnsettledPuts::default(),
             settled_puts: SettledPuts::default(),
             client_results: ClientResults::default(),

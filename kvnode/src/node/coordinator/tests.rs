@@ -234,7 +234,9 @@ async fn each_request_of_a_shared_message_passes_the_fence() {
     let read = |epoch| (EpochNumber(epoch), ReplicaRequest::Read { partition: PartitionId(0), key: key(1) });
     let (done, replies) = tokio::sync::oneshot::channel();
     let replica = &nodes[0].node.groups.replica;
-    crate::node::replica::shared_message::execute(replica, vec![read(2), read(1)], move |all| drop(done.send(all)));
+    crate::node::replica::shared_message::execute(replica, vec![read(2), read(1)], None, move |all| {
+        drop(done.send(all));
+    });
     let refused = ReplicaReply::Refused(ReplicaRefusal::WrongEpoch { current: EpochNumber(1) });
     assert_eq!(replies.await, Ok(vec![Some(refused), Some(ReplicaReply::Record(None))]));
 }

@@ -82,7 +82,7 @@ pub(in crate::node) fn is_current(replica: &Replica, version: Version, stamp: St
 
 fn immediate_reply(replica: &Arc<Replica>, epoch: EpochNumber, request: ReplicaRequest) -> Option<ReplicaReply> {
     let (sender, mut receiver) = tokio::sync::oneshot::channel();
-    fence::execute(replica, epoch, request, WriteOrigin::Client, move |reply| drop(sender.send(reply)));
+    fence::execute(replica, epoch, request, WriteOrigin::Client, None, move |reply| drop(sender.send(reply)));
     receiver.try_recv().ok()
 }
 
@@ -105,7 +105,7 @@ mod tests {
             let content = Content::Value(Value { bytes: "v".into(), content_type: None, expires_at });
             let record = Record { stamp: Stamp { time, writer: 1, rmw: 0 }, content };
             let request = ReplicaRequest::Write { partition: ring.partition_of(&key), key, record };
-            fence::execute(replica, ring.number(), request, WriteOrigin::Client, |reply| drop(done.send(reply)));
+            fence::execute(replica, ring.number(), request, WriteOrigin::Client, None, |reply| drop(done.send(reply)));
             assert_eq!(written.await, Ok(ReplicaReply::Written));
         }
         let page = replica.feed.page(start, ring.number());

@@ -15,6 +15,7 @@ use protocol::ring::rebuild::check_fence;
 use protocol::stamp::Stamp;
 
 use super::local;
+use super::put_deadlines::PutDeadlines;
 use super::state::Replica;
 use crate::peer::{PeerReply, Responder, ScanRequest};
 use crate::runtime::safeguard::Safeguard;
@@ -63,18 +64,20 @@ impl Replica {
     }
 }
 
-/// Executes a request if it passes the fence. `done` is called exactly once and must not block.
+/// Executes a request if it passes the fence. `done` is called exactly once and must not block. Only a peer's put has
+/// `deadlines`.
 pub(in crate::node) fn execute(
     replica: &Arc<Replica>,
     epoch: EpochNumber,
     request: ReplicaRequest,
     origin: WriteOrigin,
+    deadlines: Option<PutDeadlines>,
     done: impl FnOnce(ReplicaReply) + Send + 'static,
 ) {
     // No epoch may be adopted between the check and the moment at which the request is in the store's queue.
     let _same_ring = replica.pin_epoch();
     match AdmittedRequest::check(replica, epoch, &request) {
-        Ok(admitted) => admitted.execute(replica, request, origin, done),
+        Ok(admitted) => admitted.execute(replica, request, origin, deadlines, done),
         Err(refusal) => done(ReplicaReply::Refused(refusal)),
     }
 }
@@ -107,10 +110,12 @@ impl AdmittedRequest {
         replica: &Arc<Replica>,
         request: ReplicaRequest,
         origin: WriteOrigin,
+        deadlines: Option<PutDeadlines>,
         done: impl FnOnce(ReplicaReply) + Send + 'static,
     ) {
         let callback_replica = Arc::clone(replica);
-        local::execute(&replica.storage, request, origin, move |reply| done(self.confirm(&callback_replica, reply)));
+        let confirm = move |reply| done(self.confirm(&callback_replica, reply));
+        local::execute(&replica.storage, request, origin, deadlines, confirm);
     }
 
     /// Adds a durable write to the change feed, and applies the second check to the store's reply.

@@ -7,6 +7,7 @@ use crate::peer::{PeerReply, ScanRequest};
 use protocol::record::{Content, Record};
 use protocol::register::{ReplicaRefusal, ReplicaReply, ReplicaRequest};
 
+use super::put_deadlines::PutDeadlines;
 use crate::storage::{KeyChange, PageOptions, ReadError, Storage, WriteError, WriteOrigin};
 
 /// Maximum number of items per scan page, regardless of the request: about 1 MiB of keys.
@@ -19,6 +20,7 @@ pub(in crate::node) fn execute(
     storage: &Storage,
     request: ReplicaRequest,
     origin: WriteOrigin,
+    deadlines: Option<PutDeadlines>,
     done: impl FnOnce(ReplicaReply) + Send + 'static,
 ) {
     match request {
@@ -51,10 +53,11 @@ pub(in crate::node) fn execute(
                 done(to_replica_reply(result));
             });
         }
-        ReplicaRequest::Put { partition, key, record, is_offer: true, .. } => {
-            storage.change(partition, key, KeyChange::Offer(record), move |result| done(to_replica_reply(result)));
+        ReplicaRequest::Put { partition, key, record, until, is_offer } => {
+            let put = KeyChange::Put { record, is_offer, expires_at: deadlines.map(|all| all.expiry_of(until)) };
+            storage.change(partition, key, put, move |result| done(to_replica_reply(result)));
         }
-        ReplicaRequest::Write { partition, key, record } | ReplicaRequest::Put { partition, key, record, .. } => {
+        ReplicaRequest::Write { partition, key, record } => {
             storage.write(partition, &key, &record, origin, move |result| {
                 done(to_replica_reply(result.map(|()| ReplicaReply::Written)));
             });

@@ -3,7 +3,7 @@
 //! Reading order: `state`, `fence` (which requests are admitted), `local`, `shared_message`, `pages` and `scans` (their
 //! execution), `replica_sets` (which partitions a listing plans together), `feed` and `saved_feed` (what watchers learn
 //! of writes), `claim` (whether this process may use its node id), `full_disks` (which nodes refuse values),
-//! `confirmation` (which feed entries are still current).
+//! `confirmation` (which feed entries are still current), `put_deadlines` (until when a peer's put is stored).
 
 pub(crate) mod claim;
 pub(super) mod confirmation;
@@ -12,6 +12,7 @@ pub(super) mod fence;
 mod full_disks;
 pub(super) mod local;
 pub(super) mod pages;
+pub(super) mod put_deadlines;
 pub(super) mod replica_sets;
 pub(super) mod saved_feed;
 pub(super) mod scans;

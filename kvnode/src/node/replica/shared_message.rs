@@ -7,12 +7,14 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use protocol::id::EpochNumber;
+use protocol::id::{EpochNumber, PartitionId};
+use protocol::key::Key;
 use protocol::record::Record;
 use protocol::register::{ReplicaReply, ReplicaRequest};
 
 use super::fence::AdmittedRequest;
 use super::local;
+use super::put_deadlines::PutDeadlines;
 use super::state::Replica;
 use crate::storage::{KeyChange, WriteOrigin};
 
@@ -30,8 +32,12 @@ struct ReplyCollector<F> {
 
 /// Executes requests that a coordinator sent in one message. Calls `done` exactly once, on any thread, with the replies
 /// in the order of the requests. A reply is `None` if it was left out for its size.
-pub(in crate::node) fn execute<F>(replica: &Arc<Replica>, requests: Vec<(EpochNumber, ReplicaRequest)>, done: F)
-where
+pub(in crate::node) fn execute<F>(
+    replica: &Arc<Replica>,
+    requests: Vec<(EpochNumber, ReplicaRequest)>,
+    deadlines: Option<PutDeadlines>,
+    done: F,
+) where
     F: FnOnce(Vec<Option<ReplicaReply>>) + Send + 'static,
 {
     let request_count = requests.len();
@@ -60,28 +66,16 @@ where
             }
         };
 
-        let (partition, key, change) = match request {
-            ReplicaRequest::Put { partition, key, record, is_offer: true, .. } => {
-                (partition, key, KeyChange::Offer(record))
-            }
-            ReplicaRequest::Write { partition, key, record } | ReplicaRequest::Put { partition, key, record, .. } => {
-                (partition, key, KeyChange::Write(record))
-            }
-            ReplicaRequest::Prepare { partition, key, ballot } => (partition, key, KeyChange::Vote(ballot, None)),
-            ReplicaRequest::Accept { partition, key, ballot, proposal } => {
-                (partition, key, KeyChange::Vote(ballot, Some(proposal)))
-            }
-            ReplicaRequest::Decide { partition, key, ballot, proposal } => {
-                (partition, key, KeyChange::Decide(ballot, proposal))
-            }
-            ReplicaRequest::Read { .. } if collected.lock().read_bytes >= MAX_READ_BYTES => {
+        let (partition, key, change) = match to_change(request, deadlines) {
+            Ok(change) => change,
+            Err(ReplicaRequest::Read { .. }) if collected.lock().read_bytes >= MAX_READ_BYTES => {
                 collect_replies(&collected, [(index, None)]);
                 continue;
             }
-            lookup => {
+            Err(lookup) => {
                 let collected = Arc::clone(&collected);
                 let done = move |reply| collect_replies(&collected, [(index, Some(reply))]);
-                admission.execute(replica, lookup, WriteOrigin::Client, done);
+                admission.execute(replica, lookup, WriteOrigin::Client, None, done);
                 continue;
             }
         };
@@ -105,6 +99,28 @@ where
         });
         collect_replies(&collected, replies);
     });
+}
+
+/// Converts a write or a vote for the store. A request that only reads is handed back.
+#[expect(clippy::result_large_err, reason = "both cases are common, and a box would cost each read an allocation")]
+fn to_change(
+    request: ReplicaRequest,
+    deadlines: Option<PutDeadlines>,
+) -> Result<(PartitionId, Key, KeyChange), ReplicaRequest> {
+    Ok(match request {
+        ReplicaRequest::Put { partition, key, record, until, is_offer } => {
+            (partition, key, KeyChange::Put { record, is_offer, expires_at: deadlines.map(|all| all.expiry_of(until)) })
+        }
+        ReplicaRequest::Write { partition, key, record } => (partition, key, KeyChange::Write(record)),
+        ReplicaRequest::Prepare { partition, key, ballot } => (partition, key, KeyChange::Vote(ballot, None)),
+        ReplicaRequest::Accept { partition, key, ballot, proposal } => {
+            (partition, key, KeyChange::Vote(ballot, Some(proposal)))
+        }
+        ReplicaRequest::Decide { partition, key, ballot, proposal } => {
+            (partition, key, KeyChange::Decide(ballot, proposal))
+        }
+        lookup => return Err(lookup),
+    })
 }
 
 /// Adds replies by the index of their request. After the last one, it calls `done` outside the lock.

@@ -6,12 +6,14 @@
 
 mod vote;
 
+use std::time::Instant;
+
 use bytes::{Bytes, BytesMut};
 use hashbrown::HashMap;
 use protocol::id::{NodeId, PartitionId};
 use protocol::record::{Content, Record, Value, Version};
 use protocol::register::acceptor::Acceptor;
-use protocol::register::{OfferVerdict, ReplicaReply};
+use protocol::register::{OfferVerdict, ReplicaRefusal, ReplicaReply};
 use protocol::stamp::Stamp;
 
 use super::hint::{HintLedger, HintLimits, TargetHints};
@@ -81,6 +83,7 @@ pub(in crate::storage) struct BatchBuilder<'a> {
     limits: HintLimits,
     allowance: BatchSpaceBudget,
     now_micros: u64,
+    now: Instant,
     /// The rows that this batch has changed so far; `None` for a removed row.
     changed_rows: HashMap<Bytes, Option<HeadSummary>>,
     /// Acceptor states as changed by this batch.
@@ -92,14 +95,15 @@ pub(in crate::storage) struct BatchBuilder<'a> {
 }
 
 impl<'a> BatchBuilder<'a> {
-    /// Creates an empty batch. `now_micros` is the wall time, for hint ages, and `marks` the number of times
-    /// that this process has marked a partition as dirty.
+    /// Creates an empty batch. `now_micros` is the wall time, for hint ages, and `now` decides which puts have
+    /// expired. `marks` is the number of times that this process has marked a partition as dirty.
     pub(in crate::storage) fn new(
         store: &'a dyn Store,
         ledger: &'a HintLedger,
         limits: HintLimits,
         allowance: BatchSpaceBudget,
         now_micros: u64,
+        now: Instant,
         marks: u64,
     ) -> Self {
         Self {
@@ -108,6 +112,7 @@ impl<'a> BatchBuilder<'a> {
             limits,
             allowance,
             now_micros,
+            now,
             changed_rows: HashMap::default(),
             acceptors: HashMap::default(),
             buffer: BytesMut::new(),
@@ -161,8 +166,13 @@ impl<'a> BatchBuilder<'a> {
         let mut part_replies = Vec::with_capacity(parts.len());
         for part in parts {
             let result = match part {
-                RequestPart::Write(write) => self.merge(write).map(|outcome| (ReplicaReply::Written, outcome)),
-                RequestPart::Offer(write) => self.offer(write),
+                RequestPart::Put { expires_at: Some(at), .. } if self.has_expired(*at) => {
+                    Ok((ReplicaReply::Refused(ReplicaRefusal::Expired), MutationOutcome::Durable))
+                }
+                RequestPart::Put { record, is_offer: true, .. } => self.offer(record),
+                RequestPart::Put { record, .. } | RequestPart::Write(record) => {
+                    self.merge(record).map(|outcome| (ReplicaReply::Written, outcome))
+                }
                 RequestPart::Vote(vote) => self.vote(vote),
                 RequestPart::Decide(vote) => self.decide(vote),
             };
@@ -179,6 +189,10 @@ impl<'a> BatchBuilder<'a> {
         }
         *replies.lock() = part_replies;
         combined
+    }
+
+    fn has_expired(&self, expires_at: Instant) -> bool {
+        self.now >= expires_at && Safeguard::LatePutsRefused.is_on()
     }
 
     /// Adds the changed hint counters to the batch, and returns it with the effects to publish once it is durable.

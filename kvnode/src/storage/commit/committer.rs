@@ -298,6 +298,7 @@ impl Committer {
             limits,
             shared.guard.allowance(),
             clock::wall_micros(),
+            clock::monotonic_now(),
             self.dirty_mark_count,
         );
         builder.reserve(operations.iter().map(|operation| operation.mutation.operations()).sum());

@@ -3,6 +3,7 @@
 //! The submitting thread encodes records, so that the committer only compares and appends them.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -69,7 +70,12 @@ impl EncodedRecord {
 /// One request of [`Mutation::Requests`].
 pub(in crate::storage) enum RequestPart {
     Write(EncodedRecord),
-    Offer(EncodedRecord),
+    /// A peer's put, which is dropped if its batch is built at `expires_at` or later.
+    Put {
+        record: EncodedRecord,
+        is_offer: bool,
+        expires_at: Option<Instant>,
+    },
     Vote(Vote),
     /// A vote for a proposal, and the proposal's record, which is stored only if the vote is granted.
     Decide(Box<DecidingVote>),
@@ -78,7 +84,7 @@ pub(in crate::storage) enum RequestPart {
 impl RequestPart {
     fn write(&self) -> Option<&EncodedRecord> {
         match self {
-            Self::Write(write) | Self::Offer(write) => Some(write),
+            Self::Write(write) | Self::Put { record: write, .. } => Some(write),
             Self::Decide(vote) => Some(&vote.record),
             Self::Vote(_) => None,
         }
@@ -87,7 +93,7 @@ impl RequestPart {
     /// Returns the bytes that the part counts against the queue limit.
     pub(in crate::storage) fn size(&self) -> usize {
         match self {
-            Self::Write(write) | Self::Offer(write) => write.size(),
+            Self::Write(write) | Self::Put { record: write, .. } => write.size(),
             Self::Vote(vote) => vote.size(),
             Self::Decide(vote) => vote.record.size(),
         }

@@ -4,6 +4,7 @@
 //! here is freed on the committer's thread, which makes each allocation several times as expensive as usual.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use protocol::id::PartitionId;
@@ -22,8 +23,8 @@ use crate::storage::format::{keyspace, proposal};
 pub(crate) enum KeyChange {
     /// Merges a record; see [`Storage::write`].
     Write(Record),
-    /// Merges a record, and reports the version that the key had.
-    Offer(Record),
+    /// Merges a peer's put, unless it is still queued at `expires_at`. The reply to an offer has the key's old version.
+    Put { record: Record, is_offer: bool, expires_at: Option<Instant> },
     /// Votes on a conditional write; see [`Storage::vote`].
     Vote(Ballot, Option<Proposal>),
     /// Votes for a proposal, and stores its record if the vote is granted.
@@ -65,7 +66,7 @@ impl Storage {
     ) {
         let buffer_bytes = |(_, key, change): &(_, Key, KeyChange)| {
             let record_bytes = match change {
-                KeyChange::Write(record) | KeyChange::Offer(record) => EncodedRecord::shared_bytes(record),
+                KeyChange::Write(record) | KeyChange::Put { record, .. } => EncodedRecord::shared_bytes(record),
                 KeyChange::Vote(..) | KeyChange::Decide(..) => 0,
             };
             keyspace::KEY_OFFSET + key.as_bytes().len() + record_bytes
@@ -119,9 +120,9 @@ impl Storage {
                 self.admit(Some(&record), is_full, super::NO_OVERHEAD_BYTES)?;
                 Ok(RequestPart::Write(EncodedRecord::new_in(buffer, row, &record)))
             }
-            KeyChange::Offer(record) => {
+            KeyChange::Put { record, is_offer, expires_at } => {
                 self.admit(Some(&record), is_full, super::NO_OVERHEAD_BYTES)?;
-                Ok(RequestPart::Offer(EncodedRecord::new_in(buffer, row, &record)))
+                Ok(RequestPart::Put { record: EncodedRecord::new_in(buffer, row, &record), is_offer, expires_at })
             }
             KeyChange::Vote(ballot, None) => Ok(RequestPart::Vote(Vote::new(row, VoteRequest::Prepare(ballot)))),
             KeyChange::Decide(ballot, Proposal { record: Some(record), stamp, count, decided }) => {

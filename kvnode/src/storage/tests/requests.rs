@@ -1,8 +1,8 @@
 //! Writes and votes that share one operation: each has its own reply, and none is acknowledged before the sync.
 
 use protocol::id::EpochNumber;
-use protocol::register::ReplicaReply;
 use protocol::register::acceptor::Ballot;
+use protocol::register::{ReplicaRefusal, ReplicaReply};
 
 use super::*;
 use crate::storage::wal::MAX_COPIED_BYTES;
@@ -52,6 +52,24 @@ fn a_refused_or_corrupt_key_fails_alone() {
     assert_eq!(apply_changes(&storage, changes), expected);
     let statistics = storage.statistics();
     assert_eq!((statistics.damaged_reads, statistics.committed_operations, statistics.queued_writes), (1, 5, 0));
+}
+
+#[test]
+fn only_the_expired_puts_of_an_operation_are_dropped() {
+    let storage = open_memory(&MemoryStore::new());
+    let now = crate::runtime::clock::monotonic_now();
+    let peer_put =
+        |is_offer, time_left| KeyChange::Put { record: value(1, "v"), is_offer, expires_at: Some(now + time_left) };
+    let names = ["late put", "late offer", "put"];
+    let changes =
+        [peer_put(false, Duration::ZERO), peer_put(true, Duration::ZERO), peer_put(false, COMPLETION_TIMEOUT)];
+
+    let replies = apply_changes(&storage, names.into_iter().zip(changes).collect());
+
+    let expired = ReplicaReply::Refused(ReplicaRefusal::Expired);
+    assert_eq!(replies, [Ok(expired.clone()), Ok(expired), Ok(ReplicaReply::Written)]);
+    let is_stored = |name| storage.latest_version(PARTITION, &key(name)).unwrap().is_value;
+    assert_eq!(names.map(is_stored), [false, false, true]);
 }
 
 #[test]

@@ -5,7 +5,9 @@
 //! in memory and used up by one attempt, so it never repeats, not even after a restart.
 //!
 //! *Round 0* belongs to the key's first replica and is below every prepared ballot of the epoch. It may be used if a
-//! majority has no votes on the key, which a prepare of [`Ballot::ZERO`] asks without changing anything.
+//! majority has no votes on the key, which a prepare of [`Ballot::ZERO`] asks without changing anything. That probe
+//! promises nothing, so it does not stop the [deciding votes](crate::register::deciding_vote) of an abandoned attempt.
+//! The caller must therefore also check that its own replica has no vote, because such an attempt has left one there.
 //!
 //! Both still learn the newest version from a quorum first, and fall back to a prepare when anything is unexpected.
 

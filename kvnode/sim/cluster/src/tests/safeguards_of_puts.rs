@@ -40,6 +40,23 @@ fn refuted_a_put_that_waits_in_a_socket() {
     check_refuted(Safeguard::LatePutsRefused, Rule::TimelyPuts, &plan);
 }
 
+/// Only b1 gets the writes, and its disk hangs before it has begun to store them.
+#[test]
+fn refuted_a_put_that_waits_for_a_hung_disk() {
+    let hang = [PutCold(A1), SECOND, ExpectTimelyPuts, Disk(B1, Fault::Hung), Cut(A1, C1), BeginColdWrites(A1)];
+    let steps = [&hang[..], &[LONG_ABSENCE, Disk(B1, Fault::None), SECOND]].concat();
+    check_refuted(Safeguard::LatePutsRefused, Rule::TimelyPuts, &scripted_plan(IDLE, &steps));
+}
+
+/// The put of a busy key waits for c1. Meanwhile a second put of the batch's quiet key reaches b1.
+#[test]
+fn refuted_an_offer_that_waits_for_the_rest_of_its_batch() {
+    let busy = [ExpectPrompt, BeginColdBatch { node: B1, first: 2, count: 1 }, WaitMillis(100), Excuse(C1), Pause(C1)];
+    let writes =
+        [BeginColdBatch { node: A1, first: 1, count: 2 }, WaitMillis(3), BeginColdWrites(A1), WaitMillis(2500)];
+    check_refuted(Safeguard::OffersSentAtOnce, Rule::Prompt, &scripted_plan(IDLE, &[&busy[..], &writes].concat()));
+}
+
 /// b1 misses the first puts, and would store the next ones below them.
 #[test]
 fn refuted_an_offer_below_the_own_version() {

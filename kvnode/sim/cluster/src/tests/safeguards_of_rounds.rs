@@ -57,6 +57,20 @@ fn refuted_round_zero_for_every_replica() {
     check_refuted(Safeguard::RoundZeroOwner, Rule::UniqueEtags, &first_writes_race());
 }
 
+/// The network holds back the deciding votes of some creates, and delivers them in the middle of the next creates.
+/// The disk of their proposer hangs by then, so the other two replicas answer the probe of round 0.
+#[test]
+fn refuted_round_zero_without_the_own_replica() {
+    let round = |round: usize| {
+        let overtaken_by = 4 + u32::try_from(round).expect("few rounds");
+        let held = [Burst { node: A1, round }, WaitMillis(3), HoldBack { node: A1, overtaken_by }, WaitMillis(400)];
+        let hung = [DropHeldConnections(A1), Disk(A1, Fault::Hung), WaitMillis(200), Burst { node: A1, round }];
+        [&held[..], &hung, &[WaitMillis(400), Heal, Disk(A1, Fault::None), SECOND]].concat()
+    };
+    let steps: Vec<_> = (0..10).flat_map(round).collect();
+    check_refuted(Safeguard::RoundZeroOwnVote, Rule::UniqueEtags, &scripted_plan(IDLE, &steps));
+}
+
 /// Only a1 stores the second puts. b1 refuses conditional writes because of them, and accepts the same ones without a1.
 #[test]
 fn refuted_differing_promises_as_a_read() {

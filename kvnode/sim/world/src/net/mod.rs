@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use rand::RngExt as _;
 
-pub use self::tcp::{Backlog, TcpListener, TcpSocket, TcpStream, reset_connections};
+pub use self::tcp::{Backlog, TcpListener, TcpSocket, TcpStream, drop_held_connections, hold_back, reset_connections};
 pub use self::udp::UdpSocket;
 pub use self::{
     tcp::open_peer_sockets,
@@ -67,19 +67,20 @@ pub fn reconnect(host: Host) {
     CUT.with_borrow_mut(|cut| cut.retain(|(from, to)| *from != host && *to != host));
 }
 
-/// Restores all links and their quality.
+/// Restores all links and their quality, and delivers what was held back.
 pub fn heal() {
     CUT.take();
     WITHOUT_STREAMS.take();
     LOSSY_HOST.take();
     set_quality(Quality::GOOD);
+    tcp::release_held();
 }
 
 pub(crate) fn reset() {
-    heal();
-    take_traffic();
     tcp::reset();
     udp::reset();
+    heal();
+    take_traffic();
 }
 
 fn is_cut(from: Host, to: Host) -> bool {

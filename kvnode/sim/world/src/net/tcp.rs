@@ -1,7 +1,8 @@
 //! Simulated TCP, with the methods of tokio's sockets that the daemon calls.
 //!
 //! A connection is two pipes, with the ids `id` and `id ^ 1`. A write is sometimes split into two segments, so that
-//! framing sees partial reads. Data that reaches a closed socket resets the connection.
+//! framing sees partial reads. Data that reaches a closed socket resets the connection. A connection can be held back
+//! while later ones between the same hosts work, as when they take different routes.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -34,8 +35,10 @@ enum Segment {
 struct Pipe {
     from: Host,
     to: Host,
-    /// Segments with their arrival times. A delivery is scheduled whenever this is not empty.
+    /// Segments with their arrival times.
     in_flight: VecDeque<(Instant, Segment)>,
+    /// Whether a delivery is scheduled, as it is whenever segments are in flight.
+    has_timer: bool,
     received: VecDeque<Bytes>,
     is_finished: bool,
     is_reset: bool,
@@ -43,6 +46,14 @@ struct Pipe {
     reader: Option<Waker>,
     /// The time from which the reader gets a reset instead of data.
     expires_at: Option<Instant>,
+    /// While the pipe is held back, the number of segments that later connections may still send before it continues.
+    overtaken_by: Option<u32>,
+}
+
+impl Pipe {
+    fn is_open(&self) -> bool {
+        self.overtaken_by.is_none() && !super::is_stream_cut(self.from, self.to)
+    }
 }
 
 #[derive(Default)]
@@ -57,6 +68,8 @@ struct TcpNetwork {
     pipes: BTreeMap<u64, Pipe>,
     connections: u64,
     listeners: BTreeMap<SocketAddr, AcceptQueue>,
+    /// Whether any pipe may be held back. It saves a search of all pipes for each segment.
+    may_hold: bool,
 }
 
 thread_local! {
@@ -77,6 +90,44 @@ pub fn reset_connections(host: Host) {
     });
 }
 
+/// Holds back what a host sends on the connections that it has opened to other nodes. The data for one node arrives just
+/// before the `overtaken_by`th segment that the host sends to that node on later connections, or else at `heal`.
+pub fn hold_back(host: Host, overtaken_by: u32) {
+    TCP.with_borrow_mut(|tcp| {
+        tcp.may_hold = true;
+        for (id, pipe) in &mut tcp.pipes {
+            if is_from_opener(*id) && pipe.from == host && traffic::is_between_nodes(pipe.from, pipe.to) {
+                pipe.overtaken_by = Some(overtaken_by);
+            }
+        }
+    });
+}
+
+/// Resets the held connections of a host at its own end. The other ends stay open, and still get the held data.
+pub fn drop_held_connections(host: Host) {
+    TCP.with_borrow_mut(|tcp| {
+        for id in tcp.held_pipes(|pipe| pipe.from == host) {
+            let Some(replies) = tcp.pipes.get_mut(&(id ^ 1)) else { continue };
+            replies.is_reset = true;
+            replies.reader.take().into_iter().for_each(Waker::wake);
+        }
+    });
+}
+
+pub(super) fn release_held() {
+    TCP.with_borrow_mut(|tcp| {
+        for id in tcp.held_pipes(|_| true) {
+            tcp.release(id);
+        }
+        tcp.may_hold = false;
+    });
+}
+
+/// Whether this pipe carries the data of the host that opened the connection.
+fn is_from_opener(id: u64) -> bool {
+    id % 2 == 1
+}
+
 /// Counts the open ends of connections between nodes.
 #[must_use]
 pub fn open_peer_sockets() -> usize {
@@ -85,21 +136,56 @@ pub fn open_peer_sockets() -> usize {
 }
 
 impl TcpNetwork {
+    fn held_pipes(&self, filter: impl Fn(&Pipe) -> bool) -> Vec<u64> {
+        let held = self.pipes.iter().filter(|(_, pipe)| pipe.overtaken_by.is_some() && filter(pipe));
+        held.map(|(id, _)| *id).collect()
+    }
+
+    fn release(&mut self, id: u64) {
+        self.pipes.entry(id).and_modify(|pipe| pipe.overtaken_by = None);
+        self.receive_due_segments(id);
+    }
+
+    /// Counts a segment of this pipe against the held pipes of its link, and releases those that have waited enough.
+    fn overtake_held_pipes(&mut self, id: u64) {
+        let Some(&Pipe { from, to, overtaken_by: None, .. }) = self.pipes.get(&id) else { return };
+        for held in self.held_pipes(|pipe| pipe.from == from && pipe.to == to) {
+            match self.pipes.get_mut(&held).and_then(|pipe| pipe.overtaken_by.as_mut()) {
+                Some(remaining) if *remaining > 1 => *remaining -= 1,
+                _ => self.release(held),
+            }
+        }
+    }
+
     fn send(&mut self, id: u64, segment: Segment) {
+        if self.may_hold && is_from_opener(id) {
+            self.overtake_held_pipes(id);
+        }
+
         let Some(pipe) = self.pipes.get_mut(&id) else { return };
         let losses = (0..MAX_LOSSES).take_while(|_| super::is_lost(pipe.from, pipe.to)).count();
         let arrival = time::now() + super::delay() + RETRANSMIT_DELAY * ((1 << losses) - 1);
-        if pipe.in_flight.is_empty() {
-            time::schedule(arrival, move || TCP.with_borrow_mut(|tcp| tcp.deliver(id)));
-        }
         pipe.in_flight.push_back((arrival, segment));
+        if !std::mem::replace(&mut pipe.has_timer, true) {
+            time::schedule(arrival, move || TCP.with_borrow_mut(|tcp| tcp.on_timer(id)));
+        }
     }
 
-    fn deliver(&mut self, id: u64) {
+    fn on_timer(&mut self, id: u64) {
+        self.receive_due_segments(id);
+
         let Some(pipe) = self.pipes.get_mut(&id) else { return };
-        let is_open = !super::is_stream_cut(pipe.from, pipe.to);
+        pipe.has_timer = !pipe.in_flight.is_empty();
+        if let Some((arrival, _)) = pipe.in_flight.front() {
+            let next = if pipe.is_open() { *arrival } else { time::now() + RETRANSMIT_DELAY };
+            time::schedule(next, move || TCP.with_borrow_mut(|tcp| tcp.on_timer(id)));
+        }
+    }
+
+    fn receive_due_segments(&mut self, id: u64) {
+        let Some(pipe) = self.pipes.get_mut(&id).filter(|pipe| pipe.is_open()) else { return };
         let mut is_refused = false;
-        while let Some((_, segment)) = pipe.in_flight.pop_front_if(|(arrival, _)| is_open && *arrival <= time::now()) {
+        while let Some((_, segment)) = pipe.in_flight.pop_front_if(|(arrival, _)| *arrival <= time::now()) {
             match segment {
                 Segment::Data(_) if pipe.is_reader_closed => is_refused = true,
                 Segment::Data(_) if pipe.is_reset => {}
@@ -108,10 +194,6 @@ impl TcpNetwork {
                 Segment::Reset => pipe.is_reset = true,
             }
             pipe.reader.take().into_iter().for_each(Waker::wake);
-        }
-        if let Some((arrival, _)) = pipe.in_flight.front() {
-            let next = if is_open { *arrival } else { time::now() + RETRANSMIT_DELAY };
-            time::schedule(next, move || TCP.with_borrow_mut(|tcp| tcp.deliver(id)));
         }
         if is_refused {
             self.send(id ^ 1, Segment::Reset);
@@ -141,12 +223,14 @@ impl TcpNetwork {
                     from,
                     to,
                     in_flight,
+                    has_timer: false,
                     received,
                     is_finished,
                     is_reset,
                     is_reader_closed,
                     reader,
                     expires_at: None,
+                    overtaken_by: None,
                 },
             );
         }
