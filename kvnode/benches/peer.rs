@@ -49,7 +49,7 @@ fn record() -> Record {
 }
 
 fn identity(name: &NodeName, id: u128) -> Arc<LocalIdentity> {
-    Arc::new(LocalIdentity::new(PeerIdentity { name: name.clone(), id: NodeId::from_bits(id) }, None))
+    Arc::new(LocalIdentity::without_store(PeerIdentity { name: name.clone(), id: NodeId::from_bits(id) }, None))
 }
 
 fn tls(ca: &CertificateAuthority, name: &NodeName) -> Arc<PeerTls> {

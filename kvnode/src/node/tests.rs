@@ -16,7 +16,6 @@ use crate::admission::NodeCapacity;
 use crate::gossip::keyring::Keyring;
 use crate::metrics::Metrics;
 use crate::peer::PeerIdentity;
-use crate::peer::claim::NodeIdClaim;
 use crate::peer::client::{PeerPool, PoolLimits};
 use crate::peer::handshake::LocalIdentity;
 use crate::peer::tests::TestCa;
@@ -77,7 +76,7 @@ pub(super) async fn build_node_parts(number: u32, zone: &str, ca: &TestCa) -> No
         remember: Box::new(|_| {}),
         on_datagram: Box::new(|_| {}),
     };
-    let local = Arc::new(LocalIdentity::new(PeerIdentity { name: name.clone(), id }, None, NodeIdClaim::verified(1)));
+    let local = Arc::new(LocalIdentity::without_store(PeerIdentity { name: name.clone(), id }, None));
     NodeParts {
         id,
         writer: 1,

@@ -74,8 +74,7 @@ impl NodeIdClaim {
     }
 
     /// Returns the claim of a serving process on an empty store.
-    #[cfg(test)]
-    pub(crate) fn verified(writer: u64) -> Self {
+    pub(super) fn verified(writer: u64) -> Self {
         let own =
             ProcessIdentity { writer, start: 1, batch: 0, began_micros: 0, address: ([127, 0, 0, 1], 7946).into() };
         let claim = Self::new(StoreLineage { past: Vec::new(), own }, Box::new(|| 0), ProcessRegistry::default());

@@ -87,6 +87,12 @@ impl LocalIdentity {
         }
     }
 
+    /// Returns the identity of a process without a store, which serves at once. Benchmarks and tests use it.
+    #[must_use]
+    pub fn without_store(identity: PeerIdentity, cluster: Option<ClusterId>) -> Self {
+        Self::new(identity, cluster, NodeIdClaim::verified(rand::random()))
+    }
+
     /// Makes handshakes prove and demand a gossip key.
     pub(crate) fn authenticating(self, trust: Arc<PeerTrust>) -> Self {
         Self { trust: Some(trust), ..self }

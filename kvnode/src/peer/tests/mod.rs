@@ -71,7 +71,7 @@ impl TestCa {
 
 fn local_identity(node: &str, id: u128, cluster: Option<u128>) -> Arc<LocalIdentity> {
     let identity = PeerIdentity { name: name(node), id: NodeId::from_bits(id) };
-    Arc::new(LocalIdentity::new(identity, cluster.map(ClusterId::from_bits), NodeIdClaim::verified(rand::random())))
+    Arc::new(LocalIdentity::without_store(identity, cluster.map(ClusterId::from_bits)))
 }
 
 /// Echoes gossip exchanges; keeps all other requests until the test answers them.
