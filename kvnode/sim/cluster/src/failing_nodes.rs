@@ -35,6 +35,8 @@ enum RequestKind {
 struct Streak {
     since: Instant,
     until: Instant,
+    /// Whether any of them was refused as `forgotten`.
+    has_refusal: bool,
     /// A report that is wrong if a request which begins after this time fails too.
     doubted: Option<(Instant, String)>,
 }
@@ -81,8 +83,12 @@ pub(crate) fn record(
         Ok(..500) => {}
         Ok(504) if request.may_be_forgotten(sim) => {}
         _ => {
-            let earlier = streaks.remove(&(node, kind)).filter(|streak| now <= streak.until + MAX_GAP);
-            let streak = Streak { until: now, ..earlier.unwrap_or(Streak { since: now, until: now, doubted: None }) };
+            // Only a node that reaches a quorum refuses a write as forgotten. So the first refusal shows that the outage
+            // before it has ended, and health has its 30 s to report the refusals.
+            let is_refusal = result.as_ref().is_ok_and(|response| response.body.contains("error:forgotten"));
+            let continues = |streak: &Streak| now <= streak.until + MAX_GAP && (streak.has_refusal || !is_refusal);
+            let first = Streak { since: now, until: now, has_refusal: is_refusal, doubted: None };
+            let streak = Streak { until: now, ..streaks.remove(&(node, kind)).filter(continues).unwrap_or(first) };
             if let Some((_, text)) = streak.doubted.as_ref().filter(|(reported_at, _)| *reported_at <= began) {
                 sim.fail(
                     Rule::Health,
