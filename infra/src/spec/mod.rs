@@ -28,6 +28,10 @@ use crate::topology::Topology;
 
 /// The size limit of cluster.yaml: a hundred times what six zones need.
 pub const MAX_BYTES: usize = 256 * 1024;
+/// A file of that size can have tens of thousands of problems.
+const MAX_SHOWN_PROBLEMS: usize = 50;
+/// A longer path does not widen the other lines of an error.
+const MAX_ALIGNED_PATH_CHARS: usize = 80;
 
 /// A validated cluster specification for one provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,8 +67,11 @@ impl fmt::Display for SpecError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count = self.problems.len();
         write!(f, "{count} problem{}", if count == 1 { "" } else { "s" })?;
-        let path_width = self.problems.iter().map(|problem| problem.path.chars().count()).max().unwrap_or(0);
-        for problem in &self.problems {
+
+        let shown = &self.problems[..count.min(MAX_SHOWN_PROBLEMS)];
+        let widths = shown.iter().map(|problem| problem.path.chars().count());
+        let path_width = widths.filter(|width| *width <= MAX_ALIGNED_PATH_CHARS).max().unwrap_or(0);
+        for problem in shown {
             match problem.line {
                 tree::NO_LINE => f.write_str("\n(not set)")?,
                 line => write!(f, "\nline {line:<4}")?,
@@ -73,6 +80,10 @@ impl fmt::Display for SpecError {
             if !problem.fix.is_empty() {
                 write!(f, "; {}", problem.fix)?;
             }
+        }
+
+        if count > shown.len() {
+            write!(f, "\nand {} more, which are shown once these are corrected", count - shown.len())?;
         }
         Ok(())
     }

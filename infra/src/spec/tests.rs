@@ -610,3 +610,12 @@ proptest! {
         let _ = (parse(&text).is_ok(), parse(&lines.join("\n")).is_ok(), parse(&format!("provider: aws\n{text}")).is_ok());
     }
 }
+
+#[test]
+fn an_error_is_shorter_than_the_largest_file() {
+    let text = format!("tokens:\n- {{{}: 1}}\n{}", "k".repeat(1000), "- a\n".repeat(2000));
+    let error = parse_tokens(&text, |_| Ok(())).expect_err("no item is a token");
+    let message = error.to_string();
+    assert!(error.problems.len() > 2000 && message.len() < MAX_BYTES / 16, "{} bytes", message.len());
+    assert!(message.contains(&format!("and {} more", error.problems.len() - MAX_SHOWN_PROBLEMS)), "{message}");
+}
