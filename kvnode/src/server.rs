@@ -306,7 +306,7 @@ fn announce_if_standalone(
 fn access_policy(config: &Config, loaded: &LoadedCredentials, node: &Node) -> AccessPolicy {
     let access = match config.authentication {
         Authentication::Off => AccessPolicy::open(),
-        Authentication::Tokens => AccessPolicy::following(node.follow_tokens(&loaded.tokens)),
+        Authentication::Tokens => AccessPolicy::following(node.follow_tokens(&loaded.tokens), node.token_clock()),
     };
     access.behind(config.trusted_proxies.clone())
 }

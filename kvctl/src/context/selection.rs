@@ -41,6 +41,8 @@ pub(crate) enum ProviderScope {
     Any,
     /// Any, but only through a context, so there is no default cluster.
     Api,
+    /// Any, and this machine may know the cluster of a file only by its API.
+    AnyOrApi,
     Only(Provider),
     /// The default cluster in AWS takes the place of a local one.
     NotLocal,
@@ -155,11 +157,47 @@ pub(crate) fn select(
     aws: &dyn AwsLabels,
 ) -> Result<Selection, CommandError> {
     let selection = match input.file {
-        Some(file) => by_file(input, file)?,
+        Some(file) => match api_of_file(input, file, contexts)? {
+            Some(selection) => selection,
+            None => by_file(input, file)?,
+        },
         None => by_name(input, contexts, aws)?,
     };
     let warning = safeguards::check(input, &selection, contexts, aws)?;
     Ok(Selection { warning, ..selection })
+}
+
+/// Chooses the endpoint or the context through which to call a file's cluster, unless this machine manages it.
+///
+/// Nodes do not report their cluster's name, so a context must have that name, and an endpoint is taken on trust.
+fn api_of_file(
+    input: &SelectionInput<'_>,
+    file: &DescribedCluster,
+    contexts: &Contexts,
+) -> Result<Option<Selection>, CommandError> {
+    let is_managed = contexts.has_own(&file.label, file.provider.name());
+    if input.scope != ProviderScope::AnyOrApi || (is_managed && !input.has_endpoint_flag) {
+        return Ok(None);
+    }
+
+    let own_context = Some(file.label.as_str()).filter(|label| contexts.has_own(label, REMOTE));
+    let current = contexts.current.as_deref();
+    if input.has_endpoint() {
+        let label = input.named_context().or(current).unwrap_or(DEFAULT_CLUSTER);
+        return Ok(Some(Selection::new(label, None, TargetSource::Endpoint)));
+    }
+
+    match input.named_context().or(own_context).or(current).filter(|name| contexts.has_own(name, REMOTE)) {
+        None => Ok(None),
+        Some(name) if name == file.label || name == file.cluster => {
+            Ok(Some(Selection::new(name, None, TargetSource::Context)))
+        }
+        Some(name) => {
+            let DescribedCluster { file_name, label, .. } = file;
+            Err(CommandError::usage(format!("{file_name} describes cluster {label}, but the context is {name}"))
+                .hint(format!("nothing was changed; use a context named {label}, or --endpoint")))
+        }
+    }
 }
 
 /// Chooses the cluster that a file describes. A name and a provider on the command line must agree with it.

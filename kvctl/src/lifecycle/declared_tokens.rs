@@ -28,7 +28,7 @@ pub(crate) fn parse(text: &str) -> Result<Option<Vec<TokenDefinition>>, SpecErro
 
 /// Returns the token of an entry, and `NAME.previous` if it has a second hash.
 fn convert(declared: &DeclaredToken) -> Result<Vec<TokenDefinition>, (&'static str, String)> {
-    let grants: Result<Vec<Grant>, String> = declared.allow.iter().map(|text| Grant::parse(text)).collect();
+    let grants: Result<Vec<Grant>, String> = declared.allow.iter().map(|text| Grant::parse_checked(text)).collect();
     let grants = grants.and_then(|grants| check_grants(&grants).map(|()| grants)).map_err(|why| ("allow", why))?;
 
     let date = |text| parse_date(text).ok_or("expected a date such as 2030-01-31, or an RFC 3339 timestamp".to_owned());
@@ -75,7 +75,14 @@ mod tests {
     #[test]
     fn a_printed_entry_reads_back_whatever_its_text() {
         let terms = [Terms::default(), Terms::new(Some(1_924_992_000), NonZeroU32::new(5)).with_pacing(false)];
-        for (name, prefix) in [("shop", "a/"), ("007", "a, b: [c]"), ("true", "#\"'\\\n{{ x }}"), ("1e3", "größe ")] {
+        for (name, prefix) in [
+            ("shop", "a/"),
+            ("007", "a, b: [c]"),
+            ("true", "#\"'\\\n{{ x }}"),
+            ("1e3", "größe "),
+            ("star", "a/*"),
+            ("two", "a/ read:b/"),
+        ] {
             for terms in terms {
                 let grants = vec![Grant::parse("read").unwrap(), Grant::parse(&format!("write:{prefix}")).unwrap()];
                 let token = TokenDefinition::new(name, TokenHash::from_hex(&"1".repeat(64)).unwrap(), grants, terms);
@@ -100,6 +107,8 @@ mod tests {
             (good.replace(&"a".repeat(64), "kv_read_secret"), "line 3"),
             (good.replace("[read]", "[\"read:\"]"), "the prefix is empty"),
             (good.replace("[read]", "[admin, read]"), "neither a prefix nor another grant"),
+            (good.replace("[read]", "[\"write:a/*\"]"), "no wildcards"),
+            (good.replace("[read]", "\n  - write:a/\n    write:b/"), "two grants"),
             (good.replace("[read]", "[]"), "1 to 16 grants"),
             (good.replace("  allow: [read]\n", ""), "allow is missing"),
             (good.replace("shop", "my shop"), "line 2"),

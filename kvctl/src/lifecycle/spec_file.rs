@@ -62,9 +62,11 @@ impl SpecFile {
         Ok(node_settings::warnings(settings))
     }
 
-    /// Returns the name of its cluster, if it states one.
-    pub(crate) fn named_cluster(&self) -> Option<&str> {
-        spec::read_yaml(&self.text)?.get("cluster").map(|_| described_cluster(&self.specification))
+    /// Whether it has no other key than `tokens`.
+    pub(crate) fn has_only_tokens(&self) -> bool {
+        let document = spec::read_yaml(&self.text);
+        let keys = document.as_ref().and_then(serde_json::Value::as_object);
+        self.is_empty() || keys.is_some_and(|keys| keys.keys().all(|key| key == "tokens"))
     }
 
     /// Returns its name for messages.

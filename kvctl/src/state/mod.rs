@@ -4,14 +4,15 @@
 //! the owner may have access; other permissions are reported, not changed. The lock admits one kvctl at a time.
 //!
 //! `secrets` issues the certificates of a `certificate_plan`, `renewal` finds those that are due, and `rotation`
-//! replaces the CA and the keyring. `hosts` and `aws` name the files of those providers, and `backup_note` remembers
-//! where the last backup is.
+//! replaces the CA and the keyring. `hosts` and `aws` name the files of those providers. `backup_note` remembers
+//! where the last backup is, and `kept_revocations` outlast the directory.
 
 pub(crate) mod aws;
 pub(crate) mod backup_note;
 pub(crate) mod certificate_plan;
 mod command_error;
 pub(crate) mod hosts;
+mod kept_revocations;
 pub(crate) mod renewal;
 pub(crate) mod restore_note;
 pub(crate) mod rotation;
@@ -334,6 +335,8 @@ impl ClusterDir {
     /// # Errors
     /// A file could not be deleted. It is safe to retry.
     pub(crate) fn remove(&self, _lock: &ClusterLock) -> Result<(), Error> {
+        kept_revocations::save(self)?;
+
         let failed = |path: &Path, source| Error::Io { action: "remove", path: path.to_owned(), source };
         let entries = fs::read_dir(&self.root).map_err(|source| failed(&self.root, source))?;
         let mut paths: Vec<PathBuf> = entries

@@ -13,12 +13,13 @@ use certificates::lifetime::{CertificateFacts, staggered_validity};
 use certificates::{CertificateAuthority, DEFAULT_CA_VALIDITY, NodeCertificateRequest, write_private};
 use infra::network::Network;
 use infra::topology::{NodeName, Topology};
-use kvnode_api::tokens::{self, Entry, KVCTL_TOKEN, ParseError, Role, Token, TokenRegistry, Tokens};
+use kvnode_api::tokens::{self, Entry, KVCTL_TOKEN, ParseError, Role, Token, Tokens};
 use kvnode_runtime::clock;
 use rand::TryRng;
 use rand::rngs::SysRng;
 
 use super::certificate_plan::{CertificatePlan, PlannedCertificate};
+use super::kept_revocations;
 use crate::state::{self, ClusterDir, check_private, read_bounded};
 
 /// Maximum size of a secret, the same as in the daemon. A thousand tokens take 100 KiB, or more with long prefixes.
@@ -309,7 +310,7 @@ fn ensure_admin_token(dir: &ClusterDir, formed: bool) -> Result<(), Error> {
     let token = Token::from_random(Role::Admin, random_bytes()?);
     write_admin_token(dir, &token)?;
     let entry = Entry { role: Role::Admin, name: KVCTL_TOKEN.to_owned(), hash: token.hash() };
-    write_token_file(dir, &Tokens::new(vec![entry], TokenRegistry::default()))
+    write_token_file(dir, &Tokens::new(vec![entry], kept_revocations::load(dir)?))
 }
 
 /// Reads the token file.

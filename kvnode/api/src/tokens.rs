@@ -31,7 +31,7 @@ pub use self::change::{
     EffectKind, TokenChange, TokenDecision, TokenEdit, TokenEffect, TokenFacts, TokenRefusal, find_generations,
 };
 pub use self::documents::{TokenChangeDocument, TokenListDocument, TokenNodes, TokenUse};
-pub use self::grants::{Grant, MAX_GRANTS, allows, allows_key, check_grants};
+pub use self::grants::{Grant, MAX_GRANTS, allows, allows_key, check_grants, find_prefix_mistake};
 pub use self::registry::{MAX_REGISTRY_BYTES, StoredToken, TokenDefinition, TokenRegistry};
 pub use self::terms::{EXPIRY_NOTICE, MAX_RATE, Terms, parse_date, parse_expiry, parse_pacing, parse_rate};
 use super::key_text;

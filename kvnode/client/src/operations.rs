@@ -255,6 +255,11 @@ impl Client {
         self.read_json("/v1/kv-tokens").await
     }
 
+    /// Like [`Self::export_tokens`], with every change that a quorum has stored. Nodes of 0.9.0 refuse it with 400.
+    pub async fn export_tokens_of_quorum(&self) -> Result<TokenRegistry, Error> {
+        self.read_json("/v1/kv-tokens?quorum=true").await
+    }
+
     /// Returns the node's current ring.
     pub async fn ring(&self) -> Result<RingDocument, Error> {
         self.read_json("/v1/ring").await

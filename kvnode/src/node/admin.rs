@@ -3,6 +3,7 @@
 //! They are plain data, separate from `service`, which re-exports them, so that a group can use them without depending
 //! on the groups that the service trait names. `facts` translates the view for the health model.
 
+pub(super) mod expiry_clock;
 mod facts;
 
 use std::collections::BTreeMap;
@@ -314,6 +315,8 @@ pub(crate) enum TokenChangeError {
     OldNodes(Vec<String>),
     /// Without these nodes, there is no quorum.
     NoQuorum(Vec<String>),
+    /// The peers' copies show that the caller is no valid admin any more.
+    CallerRefused,
     /// Other changes had the turn for too long.
     Busy,
     /// The change is in force, but no node has stored it.

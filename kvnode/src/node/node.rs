@@ -94,6 +94,11 @@ impl Node {
         Arc::clone(&state.accepted)
     }
 
+    /// Returns the clock by which tokens expire.
+    pub(crate) fn token_clock(&self) -> Arc<super::service::ExpiryClock> {
+        Arc::clone(&self.groups.tokens.clock)
+    }
+
     /// Replaces the token file's tokens. Returns the accepted tokens before and after.
     pub(crate) fn set_token_file(&self, file: &Tokens) -> [Arc<AcceptedTokens>; 2] {
         let state = &self.groups.tokens;
@@ -248,6 +253,10 @@ impl NodeService for Node {
 
     fn token_registry(&self) -> TokenRegistry {
         self.groups.tokens.registry()
+    }
+
+    async fn quorum_token_registry(&self) -> Result<TokenRegistry, TokenChangeError> {
+        tokens::change::read_quorum(&self.groups.tokens).await
     }
 
     async fn relay(&self, peer: NodeId, request: Bytes, deadline: Instant) -> Result<Bytes, RelayError> {

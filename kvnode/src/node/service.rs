@@ -23,6 +23,7 @@ use crate::admission::TokenAccount;
 
 #[cfg(test)]
 pub(crate) use super::admin::LocalView;
+pub(crate) use super::admin::expiry_clock::ExpiryClock;
 pub(crate) use super::admin::{
     BootstrapError, BootstrapOutcome, BootstrapParams, ClusterView, EpochView, LeaseError, NodeView, ProbeCheck,
     RecoveryOutcome, RelayError, RepairView, RingChange, RingChangeError, RingChangeOutcome, RingChangeView,
@@ -124,6 +125,8 @@ pub(crate) trait NodeService: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<TokenChangeDocument, TokenChangeError>> + Send;
     /// Returns this node's copy of the tokens that the cluster keeps.
     fn token_registry(&self) -> TokenRegistry;
+    /// Like [`Self::token_registry`], after merging the copies of a quorum.
+    fn quorum_token_registry(&self) -> impl Future<Output = Result<TokenRegistry, TokenChangeError>> + Send;
     /// Sends an encoded API request to a peer, and returns the encoded response.
     fn relay(
         &self,

@@ -216,18 +216,18 @@ impl<'a> CommandProperties<'a> {
         Self::through_api(effect, ApiAccess::AnyNode)
     }
 
-    fn of_token(command: &token::Command) -> Self {
-        let effect = match command {
+    fn of_token(command: &'a token::Command) -> Self {
+        let (effect, cluster) = match command {
             token::Command::Generate(_) => return Self::without_cluster(Effect::Writes),
-            token::Command::List => Effect::Reads,
+            token::Command::List => (Effect::Reads, ClusterArguments::default()),
             token::Command::Create(_)
             | token::Command::Update(_)
             | token::Command::Rotate(_)
-            | token::Command::Revoke(_)
-            | token::Command::Apply(_) => Effect::Manages,
+            | token::Command::Revoke(_) => (Effect::Manages, ClusterArguments::default()),
+            token::Command::Apply(args) => (Effect::Manages, ClusterArguments::of_token_file(&args.file)),
         };
         // The command opens its own tunnels, because it can do without them.
-        Self { connection_flags: ConnectionFlags::Accepted, ..Self::from_state(effect, ClusterArguments::default()) }
+        Self { connection_flags: ConnectionFlags::Accepted, ..Self::from_state(effect, cluster) }
     }
 
     fn of_certs(command: &certs::Command) -> Self {

@@ -4,6 +4,7 @@
 //! outdated.
 
 use kvnode_api::tokens::{EffectKind, TokenChange, TokenDefinition, TokenEffect, TokenListDocument};
+use kvnode_runtime::clock;
 use serde::Serialize;
 
 use super::token_store::{self, TokenStore};
@@ -29,18 +30,24 @@ struct TokenDifference {
 }
 
 impl DeclaredTokens {
-    pub(crate) fn new(tokens: &[TokenDefinition], prune: bool) -> Self {
+    /// Warns of expired entries. They are not refused, or an unchanged file would stop every `up` from that day on.
+    pub(crate) fn new(session: &Session, tokens: &[TokenDefinition], prune: bool) -> Self {
+        let now = clock::wall_seconds();
+        for token in tokens.iter().filter(|token| token.terms().is_expired(now)) {
+            let (name, at) = (&token.name, token.terms().expiry_text().unwrap_or_default());
+            session.ui.warn(format!("warning: the token {name} expired at {at}; change its `expires`, or remove it"));
+        }
         Self(TokenChange::Apply { tokens: tokens.to_vec(), prune })
     }
 
     /// Returns the tokens in the file of `cluster up` or `cluster plan`, if it has the key.
-    pub(crate) fn of(target: &Target, prune: bool) -> Result<Option<Self>, CommandError> {
+    pub(crate) fn of(session: &Session, target: &Target, prune: bool) -> Result<Option<Self>, CommandError> {
         let tokens = target.request.file.as_ref().and_then(|file| file.tokens.as_deref());
         if prune && tokens.is_none() {
             return Err(CommandError::usage("--prune-tokens needs a file with the key `tokens`")
                 .hint("nothing was changed; add -f cluster.yaml, or leave the flag out"));
         }
-        Ok(tokens.map(|tokens| Self::new(tokens, prune)))
+        Ok(tokens.map(|tokens| Self::new(session, tokens, prune)))
     }
 
     /// Compares them with the tokens of a cluster that may not exist yet.
@@ -93,6 +100,11 @@ impl TokenDifferences {
 
     pub(crate) fn has_changes(&self) -> bool {
         self.0.iter().any(|difference| difference.action.is_change())
+    }
+
+    pub(crate) fn revoked_names(&self) -> Vec<&str> {
+        let revocations = self.0.iter().filter(|difference| difference.action == EffectKind::Revoke);
+        revocations.map(|difference| difference.name.as_str()).collect()
     }
 
     /// Returns the exit code of a dry run that would otherwise end with `exit`.

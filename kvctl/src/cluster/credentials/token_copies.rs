@@ -62,7 +62,14 @@ pub(crate) async fn restore(session: &Session, backup: &TokenRegistry) -> Result
 }
 
 async fn merge(session: &Session, store: &TokenStore, backup: &TokenRegistry) -> Result<(), CommandError> {
-    let change = TokenChange::Merge { registry: backup.clone() };
+    // The nodes would refuse the whole backup for one such token.
+    let mut registry = backup.clone();
+    registry.tokens.retain(|stored| {
+        let checked = stored.check_mergeable(clock::wall_micros());
+        checked.inspect_err(|why| session.ui.warn(format!("warning: a token is not restored: {why}"))).is_ok()
+    });
+
+    let change = TokenChange::Merge { registry };
     let merged = store.change(session, &change, &|| Ok(())).await?.registry;
     let is_back = |stored: &&StoredToken| stored.line.is_none() && merged.find(stored.token.hash).is_some();
     let mut names: Vec<&str> = backup.tokens.iter().filter(is_back).map(|stored| stored.token.name.as_str()).collect();

@@ -59,7 +59,8 @@ impl TokenStore {
         let mut api_session = session.detached();
         if is_managed {
             api_session.settings.context = Some(target.request.label.clone());
-            // The variables of the connection are often exported for an application.
+            // The variables of the connection are often exported for an application, and perhaps for another cluster.
+            api_session.settings.reach.endpoints.clear();
             if session.settings.repeated.iter().all(|(flag, _)| *flag == "state-dir") {
                 api_session.settings.reach = Default::default();
             }

@@ -40,6 +40,11 @@ impl<'a> ClusterArguments<'a> {
         Self { scope: ProviderScope::Api, ..Self::default() }
     }
 
+    /// The arguments of `token apply`, whose file may have only tokens, and which needs only the cluster's API.
+    pub(crate) fn of_token_file(file: &'a Path) -> Self {
+        Self { file: Some(file), scope: ProviderScope::AnyOrApi, ..Self::default() }
+    }
+
     /// The arguments of a command that exists only for AWS.
     pub(crate) fn in_aws(name: Option<&'a str>, file: Option<&'a Path>) -> Self {
         Self { name, file, scope: ProviderScope::Only(Provider::Aws), ..Self::default() }

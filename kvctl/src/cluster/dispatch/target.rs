@@ -8,7 +8,9 @@ use infra::spec::Specification;
 use super::arguments::ClusterArguments;
 use crate::aws::target::state_dirs::AwsClusterDirs;
 pub(super) use crate::context::selection::TargetSource;
-use crate::context::selection::{AwsLabels, DescribedCluster, Effect, Selection, SelectionInput, select};
+use crate::context::selection::{
+    AwsLabels, DescribedCluster, Effect, ProviderScope, Selection, SelectionInput, select,
+};
 use crate::context::{ClusterContext, Contexts};
 use crate::error::CommandError;
 use crate::lifecycle::layout::Provider;
@@ -23,6 +25,8 @@ pub(crate) struct Target {
     pub(super) source: TargetSource,
     pub(super) location: Location,
     has_endpoint_flag: bool,
+    /// The file of `token apply`, unless it has selected a managed cluster and so is part of the request.
+    token_file: Option<Box<SpecFile>>,
 }
 
 /// How this machine knows a target.
@@ -47,10 +51,13 @@ impl Target {
         effect: Effect,
     ) -> Result<(Self, Selection), CommandError> {
         // The file may be a pipe from a slow program that runs kvctl itself, so the contexts are read afterwards.
-        let file = arguments.file.map(SpecFile::read).transpose()?;
+        let mut file = arguments.file.map(SpecFile::read).transpose()?.map(Box::new);
         let contexts = Contexts::load(&session.settings.state_dir)?;
         let aws = SavedAwsClusters(AwsClusterDirs::load(session, &contexts));
-        let described = file.as_ref().map(|file| describe(file, arguments.name, &aws)).transpose()?;
+        let describes_cluster =
+            |file: &&SpecFile| arguments.scope != ProviderScope::AnyOrApi || !file.has_only_tokens();
+        let described = file.as_deref().filter(describes_cluster).map(|file| describe(file, arguments.name, &aws));
+        let described = described.transpose()?;
 
         let input = SelectionInput {
             name: arguments.name,
@@ -70,11 +77,23 @@ impl Target {
             let (label, context) = session.api_context(&contexts, &selection)?;
             (ClusterRequest::recorded(&label), Location::ApiOnly(Box::new(context)))
         };
-        let request = ClusterRequest { file: file.map(Box::new), layout: arguments.layout.clone(), ..request };
-        Ok((
-            Self { request, source: selection.source, location, has_endpoint_flag: input.has_endpoint_flag },
-            selection,
-        ))
+        let token_file = file.take_if(|_| described.is_none() || selection.provider.is_none());
+        let request = ClusterRequest { file, layout: arguments.layout.clone(), ..request };
+        let has_endpoint_flag = input.has_endpoint_flag;
+        Ok((Self { request, source: selection.source, location, has_endpoint_flag, token_file }, selection))
+    }
+
+    /// Returns the file that `-f` names.
+    pub(crate) fn file(&self) -> Option<&SpecFile> {
+        self.request.file.as_deref().or(self.token_file.as_deref())
+    }
+
+    /// Returns the cluster's name for messages, or its endpoints if those have selected it.
+    pub(crate) fn describe(&self) -> String {
+        match &self.location {
+            Location::ApiOnly(context) if self.source == TargetSource::Endpoint => context.endpoints.join(","),
+            Location::ApiOnly(_) | Location::Managed(_) => self.request.label.clone(),
+        }
     }
 
     /// Returns the target of a command whose properties declare one.

@@ -6,7 +6,7 @@ mod cases;
 
 use std::collections::{HashMap, HashSet};
 
-use self::cases::{Case, Chosen, Invoker, Machine, all_cases, provider_of};
+use self::cases::{Case, Chosen, Invoker, Machine, all_cases, provider_of, token_apply_cases};
 
 /// One suggested command for each way in which commands take their cluster.
 const HINTS: &str = "kvctl cluster up\nkvctl cluster down --delete-data\nkvctl verify --fix\nkvctl restore undo.jsonl";
@@ -81,6 +81,29 @@ fn clear_meaning(machine: &Machine, case: &Case) -> Option<Chosen> {
         Some("aws") => Some(Chosen::cluster("kvstore-dev", "aws")),
         Some("local") if provider != "remote" || case.command.may_create => Some(Chosen::cluster("local", "local")),
         Some(_) => None,
+    }
+}
+
+#[test]
+fn token_apply_changes_the_cluster_of_its_file_or_an_endpoint() {
+    let cases = token_apply_cases();
+    for machine in Machine::all() {
+        for case in &cases {
+            let file = case.file.expect("the command needs one");
+            let known_as = provider_of(file.cluster).filter(|_| machine.has_context(file.cluster));
+            let has_endpoint_variable = case.has_endpoint_variable && case.context_flag.is_none();
+            let names_no_other = case.context_flag.or(case.context_variable).is_none_or(|name| name == file.cluster);
+
+            let chosen = machine.choose(case);
+            let is_right = match known_as {
+                _ if case.has_endpoint_flag => chosen == Chosen::Endpoint,
+                Some(provider) if provider == file.provider => chosen == Chosen::cluster(file.cluster, provider),
+                _ if has_endpoint_variable => chosen == Chosen::Endpoint,
+                Some("remote") if names_no_other => chosen == Chosen::cluster(file.cluster, "remote"),
+                _ => [Chosen::Refused, Chosen::cluster(file.cluster, file.provider)].contains(&chosen),
+            };
+            assert!(is_right, "{case} with {machine} chose {chosen:?}");
+        }
     }
 }
 

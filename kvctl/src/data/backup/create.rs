@@ -61,7 +61,11 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
     let client = bulk::client(session)?;
     let mut head = BackupHeader::new(&cluster, client.cluster_id().await?, &options.prefix, clock::wall_micros());
     head.without_quorum = options.consistency == Consistency::One;
-    let tokens = if options.prefix.is_empty() { export_tokens(&client).await? } else { Some(TokenRegistry::default()) };
+    let tokens = if options.prefix.is_empty() {
+        export_tokens(&client, options.consistency).await?
+    } else {
+        Some(TokenRegistry::default())
+    };
     let lacks_tokens = tokens.is_none();
     head.tokens = tokens.unwrap_or_default();
     let name = name::for_new_backup(&head, options.compress, !recipients.is_empty());
@@ -112,8 +116,16 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
 
 /// Returns the tokens that the cluster keeps, or `None` if the endpoint does not serve them. The keys are then still
 /// worth a backup. A token with a prefix is refused here too, and fails at the first page.
-async fn export_tokens(client: &Client) -> Result<Option<TokenRegistry>, CommandError> {
-    match client.export_tokens().await {
+async fn export_tokens(client: &Client, consistency: Consistency) -> Result<Option<TokenRegistry>, CommandError> {
+    let exported = match consistency {
+        Consistency::One => client.export_tokens().await,
+        Consistency::Quorum | Consistency::All => match client.export_tokens_of_quorum().await {
+            // A node of 0.9.0 offers only its own copy, and a backup is the first step of an upgrade.
+            Err(error) if error.problem().is_some_and(|problem| problem.status == 400) => client.export_tokens().await,
+            result => result,
+        },
+    };
+    match exported {
         Err(error) if error.problem().is_some_and(|problem| matches!(problem.status, 403 | 404)) => Ok(None),
         result => Ok(Some(result?)),
     }

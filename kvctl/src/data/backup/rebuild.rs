@@ -144,12 +144,15 @@ async fn load(
             .hint("nothing was restored, because keys that were deleted since then would come back"));
     }
 
-    // A rehearsal under another name must not accept the original's tokens.
+    // A rehearsal under another name must not accept the original's tokens. But the name in a backup is only that of
+    // a context, so the cluster may be the original all the same, and always gets the revocations.
     let head = &backup.verified.head;
     let is_same_name = head.cluster == cluster || head.cluster == target.request.label;
-    if is_same_name && !head.tokens.is_empty() {
-        Box::pin(token_copies::restore_into_rebuilt(session, target, &head.tokens)).await?;
-    } else if !head.tokens.tokens.is_empty() {
+    let tokens = if is_same_name { head.tokens.clone() } else { head.tokens.revocations() };
+    if !tokens.is_empty() {
+        Box::pin(token_copies::restore_into_rebuilt(session, target, &tokens)).await?;
+    }
+    if tokens != head.tokens {
         session.ui.note(format!("the backup's tokens are left out, because they are those of {}", head.cluster));
     }
 

@@ -16,13 +16,13 @@ use formats::name::{BackupEntry, BackupSeries};
 use kvclient::Client;
 use kvclient::line::Line;
 use kvnode_api::key_text;
-use kvnode_api::tokens::TokenRegistry;
 
 use super::age_keys;
 use super::select::{self, describe_backup, unusable_error};
 use super::store::{self, BackupLocation, BackupStore};
 use crate::cluster::credentials::token_copies;
 use crate::cluster::dispatch::BackupBucket;
+use crate::data::bulk::coverage::{self, KeyAccess};
 use crate::data::bulk::preview::{self, LoadPreview};
 use crate::data::bulk::{self, EntrySource, LoadCounts, LoadOptions, YIELD_EVERY, preflight, undo};
 use crate::error::CommandError;
@@ -49,8 +49,6 @@ pub(crate) struct RestoreOptions {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RestoredTokens {
     None,
-    /// The revocations, if the backup's cluster has the same name.
-    OwnRevocations,
     Revocations,
     All,
 }
@@ -173,15 +171,16 @@ pub(super) async fn load(
     let keys = verified.selection.keys;
     // The common prefix is `None` only if there are no keys to restore, which needs no permission.
     if let Some(common_prefix) = common_prefix {
-        preflight::check_scope(&client, common_prefix).await.map_err(suggest_prefix)?;
-        preflight::check_role(session, &client, preflight::PreflightMode::RealRun).await?;
+        coverage::check_entries(&client, common_prefix, &mut entries, KeyAccess::Write)
+            .await
+            .map_err(suggest_prefix)?;
     }
 
     if options.overwrite {
         confirm_overwrite(session, &cluster, &verified)?;
     }
 
-    Box::pin(restore_tokens(session, &client, &cluster, &verified.head, options.tokens)).await?;
+    Box::pin(restore_tokens(session, &client, &verified.head, options.tokens)).await?;
 
     // Unlike an import, a restore continues past keys that the cluster refuses: a backup cannot be edited.
     let load_options =
@@ -194,18 +193,16 @@ pub(super) async fn load(
 async fn restore_tokens(
     session: &Session,
     client: &Client,
-    cluster: &str,
     head: &BackupHeader,
     wanted: RestoredTokens,
 ) -> Result<(), CommandError> {
     match wanted {
         RestoredTokens::All if !head.tokens.is_empty() => return token_copies::restore(session, &head.tokens).await,
-        RestoredTokens::OwnRevocations if head.cluster == cluster => {}
         RestoredTokens::Revocations => {}
         _ => return Ok(()),
     }
 
-    let revocations = TokenRegistry { revoked: head.tokens.revoked.clone(), tokens: Vec::new() };
+    let revocations = head.tokens.revocations();
     let is_known = revocations.is_empty()
         || client.export_tokens().await.is_ok_and(|known| revocations.revoked.is_subset(&known.revoked));
     if !is_known && let Err(error) = token_copies::restore(session, &revocations).await {
@@ -231,7 +228,7 @@ async fn dry_run(
     common_prefix: Option<&[u8]>,
     overwrite: bool,
 ) -> Result<Option<LoadPreview>, CommandError> {
-    let client = preflight::dry_run_client(session, common_prefix).await.map_err(suggest_prefix)?;
+    let client = preflight::dry_run_client(session, common_prefix, entries).await.map_err(suggest_prefix)?;
     let refusals =
         preflight::check_entries(session, client.as_ref(), entries, preflight::PreflightMode::DryRun).await?;
     if refusals.count > 0 {

@@ -13,6 +13,7 @@ use formats::import::{
 };
 use kvclient::line::Line;
 
+use super::coverage::{self, KeyAccess};
 use super::load::{EntrySource, LoadCounts, LoadOptions, load_entries, salvage_hint};
 use super::preview::{self, LoadPreview};
 use super::source::{open_stream, read_error, temp_file, temp_file_error};
@@ -63,7 +64,7 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     let prefix = report.selection.common_prefix();
 
     if options.dry_run {
-        let client = preflight::dry_run_client(session, prefix).await?;
+        let client = preflight::dry_run_client(session, prefix, &mut staged).await?;
         let refusals =
             preflight::check_entries(session, client.as_ref(), &mut staged, preflight::PreflightMode::DryRun).await?;
         refuse_unstorable(from, &refusals)?;
@@ -75,7 +76,7 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     let client = super::client(session)?;
     // The keys have a common prefix, possibly an empty one, unless there are no keys at all.
     if let Some(prefix) = prefix {
-        preflight::check_scope(&client, prefix).await?;
+        coverage::check_entries(&client, prefix, &mut staged, KeyAccess::Write).await?;
     }
     let refusals =
         preflight::check_entries(session, Some(&client), &mut staged, preflight::PreflightMode::RealRun).await?;

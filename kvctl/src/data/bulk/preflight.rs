@@ -3,16 +3,14 @@
 //! Entries are validated by the node's own code. No route that a load balancer forwards reports a token's role or
 //! `--max-value-size`, so both are learned from the error for a put that can never be applied.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use kvclient::{Client, ListQuery, Options};
+use kvclient::Client;
 use kvnode_api::put;
-use kvnode_api::types::{BatchOperation, BatchRequest};
 use kvnode_runtime::clock;
 
+use super::coverage::{self, KeyAccess};
 use super::load::{EntrySource, YIELD_EVERY};
 use super::planner::has_expired;
-use super::{REQUEST_TIMEOUT, RETRY_TIMEOUT, RetryState, is_retryable};
+use super::trial_puts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -25,18 +23,6 @@ const MAX_LISTED_KEYS: usize = 20;
 pub(crate) enum PreflightMode {
     DryRun,
     RealRun,
-}
-
-/// Checks that the cluster responds, and that the token covers the keys with this prefix.
-pub(crate) async fn check_scope(client: &Client, prefix: &[u8]) -> Result<(), CommandError> {
-    match client.list(&ListQuery { prefix: prefix.to_vec(), limit: Some(1), ..ListQuery::default() }).await {
-        Ok(_) => Ok(()),
-        Err(error) if error.problem().is_some_and(|problem| problem.status == 403) => {
-            Err(CommandError::new(Exit::Credentials, format!("the token does not cover all these keys: {error}"))
-                .hint("nothing was changed"))
-        }
-        Err(error) => Err(error.into()),
-    }
 }
 
 /// Returns whether the token may write. If not, a real run fails. A dry run only warns, because backups and files
@@ -55,7 +41,11 @@ pub(crate) async fn check_role(session: &Session, client: &Client, mode: Preflig
 }
 
 /// The client of a dry run whose keys have this prefix; none if there is no cluster to check against.
-pub(crate) async fn dry_run_client(session: &Session, prefix: Option<&[u8]>) -> Result<Option<Client>, CommandError> {
+pub(crate) async fn dry_run_client(
+    session: &Session,
+    prefix: Option<&[u8]>,
+    entries: &mut dyn EntrySource,
+) -> Result<Option<Client>, CommandError> {
     // A dry run can check the file without a cluster, so only refused credentials are an error.
     let client = match super::client(session) {
         Ok(client) => client,
@@ -67,7 +57,7 @@ pub(crate) async fn dry_run_client(session: &Session, prefix: Option<&[u8]>) -> 
     // A file without keys has no prefix to check against the token's scope.
     let Some(prefix) = prefix else { return Ok(Some(client)) };
 
-    match check_scope(&client, prefix).await {
+    match coverage::check_entries(&client, prefix, entries, KeyAccess::Read).await {
         Ok(()) => Ok(Some(client)),
         Err(error) if error.exit() == Exit::Credentials => Err(error),
         Err(error) => {
@@ -164,33 +154,8 @@ fn describe_refusal(key: &str, reason: &put::InvalidPut) -> String {
     format!("{}: {field}{reason}", key.escape_debug())
 }
 
-/// Whether a node accepts values of this size. The test is a put that cannot be applied: the node checks the token and
-/// the size (413) before it rejects the put for its other fields.
+/// Whether a node accepts values of this size.
 async fn accepts_size(client: &Client, key: &str, size: usize) -> Result<bool, CommandError> {
-    let operations = vec![BatchOperation::Put {
-        key: key.to_owned(),
-        value: STANDARD.encode(vec![0; size]),
-        content_type: None,
-        content_encoding: None,
-        // Each of these two prevents the write: the TTL is invalid, and a weak ETag never matches.
-        ttl: Some("0s".to_owned()),
-        if_match: Some("W/\"preflight\"".to_owned()),
-        if_none_match: None,
-        operation: None,
-    }];
-    let request = BatchRequest { operations };
-    let options = Options { timeout: Some(REQUEST_TIMEOUT), ..Options::default() };
-
-    let mut attempts = RetryState::begin(client.clone(), RETRY_TIMEOUT);
-    loop {
-        match attempts.client.batch_results(&request, options).await {
-            Ok(response) => return Ok(response.results.iter().all(|result| result.status != 413)),
-            Err(error) => {
-                let may_retry = is_retryable(&error) && attempts.back_off().await;
-                if !may_retry {
-                    return Err(error.into());
-                }
-            }
-        }
-    }
+    let response = trial_puts::send(client, [key.to_owned()], size).await?;
+    Ok(response.results.iter().all(|result| result.status != 413))
 }

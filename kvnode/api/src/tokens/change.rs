@@ -8,12 +8,14 @@ use std::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Grant, KVCTL_TOKEN, MACHINE_TOKENS, MAX_NAME, MAX_REGISTRY_BYTES, MAX_TOKENS, PLAYBOOKS_TOKEN, PREVIOUS_SUFFIX,
-    PROMETHEUS_TOKEN, Role, StoredToken, TokenDefinition, TokenHash, TokenRegistry,
+    Grant, KVCTL_TOKEN, MAX_NAME, MAX_REGISTRY_BYTES, MAX_TOKENS, PLAYBOOKS_TOKEN, PREVIOUS_SUFFIX, PROMETHEUS_TOKEN,
+    Role, StoredToken, TokenDefinition, TokenHash, TokenRegistry,
 };
 
 /// The admin token that kvnode and the chart generate.
 const FIRST_ADMIN_TOKEN: &str = "admin";
+/// Revocations can take a registry past its limit, and its backup must still restore.
+const MERGE_HEADROOM_BYTES: usize = 96 * 1024;
 
 /// A change of the cluster's tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -215,13 +217,19 @@ impl TokenChange {
             Self::Apply { tokens, prune } => draft.apply(tokens, *prune)?,
             Self::Merge { registry } => draft.merge(registry)?,
         }
-        draft.finish()
+        let headroom = if matches!(self, Self::Merge { .. }) { MERGE_HEADROOM_BYTES } else { 0 };
+        draft.finish(MAX_REGISTRY_BYTES + headroom)
     }
 
-    /// Whether it could undo a change that this node has not seen, unless a quorum was asked first.
+    /// Whether it could undo a change that this node has not seen, unless a quorum was asked first. Only revocations
+    /// cannot.
     #[must_use]
     pub fn needs_quorum(&self) -> bool {
-        matches!(self, Self::Update { .. } | Self::Apply { .. })
+        match self {
+            Self::Revoke { .. } => false,
+            Self::Merge { registry } => !registry.tokens.is_empty(),
+            Self::Create { .. } | Self::Update { .. } | Self::Rotate { .. } | Self::Apply { .. } => true,
+        }
     }
 }
 
@@ -280,15 +288,11 @@ impl<'a> Draft<'a> {
 
     /// Creates a token, or a new version of the one with its hash.
     fn store(&mut self, token: TokenDefinition) -> Result<(), TokenRefusal> {
-        token.check().map_err(TokenRefusal::Invalid)?;
-        if MACHINE_TOKENS.contains(&token.name.as_str()) {
-            let name = &token.name;
-            return Err(TokenRefusal::Invalid(format!("the token name {name} is reserved for nodes; choose another")));
-        }
         let old = self.find(token.hash);
         if old.is_some_and(|old| old.token == token) {
             return Ok(());
         }
+        token.check_new().map_err(TokenRefusal::Invalid)?;
         if let Some(old) = old.filter(|old| is_kvctl_token(old)) {
             return Err(TokenRefusal::KvctlToken(old.token.name.clone()));
         }
@@ -400,6 +404,7 @@ impl<'a> Draft<'a> {
         let merged = self.facts.registry.merged(other);
         for stored in merged.tokens.iter().filter(|stored| self.facts.registry.find(stored.token.hash) != Some(stored))
         {
+            stored.check_mergeable(self.facts.now_micros).map_err(TokenRefusal::Invalid)?;
             match self.find(stored.token.hash) {
                 None if stored.line.is_none() => self.report(EffectKind::Create, &stored.token),
                 Some(old) if old.token != stored.token && (stored.line.is_none() || stored.line == old.line) => {
@@ -416,7 +421,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Checks the result as a whole.
-    fn finish(self) -> Result<TokenDecision, TokenRefusal> {
+    fn finish(self, max_bytes: usize) -> Result<TokenDecision, TokenRefusal> {
         let TokenDecision { delta, effects } = &self.decision;
         let changes = || effects.iter().filter(|it| it.effect.is_change());
         let changed: BTreeSet<TokenHash> = changes().map(|it| it.token.hash).collect();
@@ -437,7 +442,7 @@ impl<'a> Draft<'a> {
         let only_revokes = delta.tokens.is_empty() && delta.revoked.len() <= changed.len();
         if !only_revokes {
             let bytes = self.facts.registry.merged(delta).to_json().len();
-            if bytes > MAX_REGISTRY_BYTES && bytes > self.facts.registry.to_json().len() {
+            if bytes > max_bytes && bytes > self.facts.registry.to_json().len() {
                 return Err(TokenRefusal::TooLarge);
             }
         }

@@ -14,6 +14,8 @@ use crate::key_text;
 pub const MAX_GRANTS: usize = 16;
 /// The longest prefix, percent-encoded. A token's line must fit into one parameter in AWS, which has 4 KiB.
 const MAX_ENCODED_PREFIX_BYTES: usize = 3 * Key::MAX_BYTES;
+/// What stands between a role and its prefix.
+const SEPARATORS: [char; 2] = [':', '='];
 
 /// A role on the keys with a prefix.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -29,9 +31,9 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Parses `ROLE` or `ROLE:PREFIX`.
+    /// Parses `ROLE`, `ROLE:PREFIX` or `ROLE=PREFIX`.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (role, prefix) = match text.split_once(':') {
+        let (role, prefix) = match text.split_once(SEPARATORS) {
             // An unset shell variable must not widen a token to all keys.
             Some((_, "")) => return Err("the prefix is empty; for all keys, leave out the colon".to_owned()),
             Some(parts) => parts,
@@ -40,13 +42,43 @@ impl Grant {
         let role = Role::from_name(role).ok_or("expected read:PREFIX, write:PREFIX, or a role for all keys")?;
         Ok(Self { role, prefix: prefix.into() })
     }
+
+    /// Parses a grant that a person has written. A prefix that looks like a mistake needs the form `ROLE=PREFIX`.
+    pub fn parse_checked(text: &str) -> Result<Self, String> {
+        let grant = Self::parse(text)?;
+        let role = grant.role.name();
+        match text[role.len()..].strip_prefix(':').and_then(find_prefix_mistake) {
+            Some(mistake) => Err(format!("{mistake}; if the keys do begin with this text, write {role}=PREFIX")),
+            None => Ok(grant),
+        }
+    }
 }
 
 impl fmt::Display for Grant {
-    /// Writes the grant as [`Grant::parse`] reads it.
+    /// Writes the grant as [`Grant::parse_checked`] reads it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let separator = if self.prefix.is_empty() { "" } else { ":" };
-        write!(f, "{}{separator}{}", self.role, String::from_utf8_lossy(&self.prefix))
+        let prefix = String::from_utf8_lossy(&self.prefix);
+        let separator = match find_prefix_mistake(&prefix) {
+            _ if prefix.is_empty() => "",
+            Some(_) => "=",
+            None => ":",
+        };
+        write!(f, "{}{separator}{prefix}", self.role)
+    }
+}
+
+/// Explains why a prefix is probably not what its author meant.
+#[must_use]
+pub fn find_prefix_mistake(prefix: &str) -> Option<&'static str> {
+    let is_grant = |word: &str| word.split(SEPARATORS).next().and_then(Role::from_name).is_some_and(Role::takes_prefix);
+    let mut later_words = prefix.split(|letter: char| letter == ',' || letter.is_whitespace()).skip(1);
+
+    if prefix.contains('*') {
+        Some("a prefix has no wildcards, and already covers all keys that begin with it, so leave out the `*`")
+    } else if later_words.any(is_grant) || prefix.contains("/,") {
+        Some("this looks like two grants, and each needs its own --allow, or its own item in the list")
+    } else {
+        None
     }
 }
 
@@ -95,5 +127,23 @@ mod percent_encoded {
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
         let text = String::deserialize(deserializer)?;
         key_text::decode(text.as_bytes()).map(std::borrow::Cow::into_owned).map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_doubtful_prefix_needs_the_equals_sign_and_every_grant_reads_back() {
+        let plain = ["app/", "a:b", "a=b", "a,b", "my app/", "read", "write:a", "site admin", "a/ reader"];
+        let doubtful = ["app/*", "*", "a/*/b", "a/,write:b/", "a/,b/", "a, read", "a/ write:b/", "a/ - read=b/"];
+        for prefix in plain.into_iter().chain(doubtful) {
+            let grant = Grant { role: Role::Write, prefix: prefix.into() };
+            let with_colon = Grant::parse_checked(&format!("write:{prefix}"));
+            assert_eq!(with_colon.ok(), plain.contains(&prefix).then(|| grant.clone()), "{prefix}");
+            assert_eq!(Grant::parse_checked(&format!("write={prefix}")).as_ref(), Ok(&grant));
+            assert_eq!(Grant::parse_checked(&grant.to_string()), Ok(grant));
+        }
     }
 }

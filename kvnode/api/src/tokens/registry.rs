@@ -11,13 +11,15 @@ use std::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use super::grants::check_grants;
-use super::{Entry, Grant, LineError, MAX_RATE, Role, Terms, TokenHash, is_name};
+use super::{Entry, Grant, LineError, MACHINE_TOKENS, MAX_RATE, Role, Terms, TokenHash, is_name};
 
 /// The size as JSON beyond which only revocations are added. kvctl reads 512 KiB of a backup to find its header.
 pub const MAX_REGISTRY_BYTES: usize = 384 * 1024;
 /// A revocation is kept for ever, so only the start of the hash is stored. No other token's hash begins with it.
 const REVOKED_HASH_BYTES: usize = 8;
 const REVOKED_PER_LINE: usize = 200;
+/// A version must leave room for later ones. The limit is wide, because a node's clock may have been years ahead.
+const MAX_VERSION_LEAD_MICROS: u64 = 100 * 366 * 86_400 * 1_000_000;
 
 /// The lines of a token file that carry a copy. Release 0.8.0 reads them as comments.
 const TOKEN_LINE_START: &str = "#cluster-token ";
@@ -85,6 +87,19 @@ impl TokenDefinition {
         }
         check_grants(&self.grants)
     }
+
+    /// Like [`Self::check`], and refuses what no change may add to a registry.
+    pub(super) fn check_new(&self) -> Result<(), String> {
+        self.check()?;
+        let name = &self.name;
+        if MACHINE_TOKENS.contains(&name.as_str()) {
+            return Err(format!("the token name {name} is reserved for nodes; choose another"));
+        }
+        if self.hash == TokenHash::of(b"") {
+            return Err(format!("the hash of {name} is that of an empty secret; generate a new one"));
+        }
+        Ok(())
+    }
 }
 
 /// One version of a token. Of two versions, the greater is the newer.
@@ -103,6 +118,17 @@ pub struct StoredToken {
     /// line, so that the file's owner can still narrow or remove the token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<String>,
+}
+
+impl StoredToken {
+    /// Checks that a merge may add this version to a registry.
+    pub fn check_mergeable(&self, now_micros: u64) -> Result<(), String> {
+        self.token.check_new()?;
+        if self.version > now_micros.saturating_add(MAX_VERSION_LEAD_MICROS) {
+            return Err(format!("the version of {} lies more than a century in the future", self.token.name));
+        }
+        Ok(())
+    }
 }
 
 impl From<&Entry> for StoredToken {
@@ -142,6 +168,12 @@ impl TokenRegistry {
         self.tokens.retain(|stored| stored.token.hash != hash);
     }
 
+    /// Returns a copy with its revocations and no token.
+    #[must_use]
+    pub fn revocations(&self) -> Self {
+        Self { tokens: Vec::new(), revoked: self.revoked.clone() }
+    }
+
     /// Returns the token with this hash.
     #[must_use]
     pub fn find(&self, hash: TokenHash) -> Option<&StoredToken> {
@@ -168,7 +200,11 @@ impl TokenRegistry {
         let mut accepted: Vec<StoredToken> = lines.collect();
         let fingerprints: BTreeSet<&String> = accepted.iter().filter_map(|line| line.line.as_ref()).collect();
 
-        let holds = |stored: &&StoredToken| stored.line.as_ref().is_none_or(|line| fingerprints.contains(line));
+        // Release 0.9.0 let a merge store a token under a machine's name, which no listing shows.
+        let holds = |stored: &&StoredToken| {
+            !MACHINE_TOKENS.contains(&stored.token.name.as_str())
+                && stored.line.as_ref().is_none_or(|line| fingerprints.contains(line))
+        };
         let mut kept: Vec<StoredToken> = self.tokens.iter().filter(holds).cloned().collect();
         kept.sort_unstable();
 

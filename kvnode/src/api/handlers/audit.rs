@@ -13,6 +13,7 @@ use http::{HeaderValue, StatusCode, header};
 use kvnode_api::headers::KV_DELETE_PREFIX;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use text_file::terminal::is_unsafe_char;
 
 use super::action::{ApiAction, FIXED_ROUTES, StateAction};
 use super::auth::AccessPolicy;
@@ -244,7 +245,7 @@ fn action_name(action: ApiAction) -> &'static str {
 
 /// Truncates text from a client and replaces its control characters, so that it is safe for a terminal.
 fn sanitize(text: &str) -> String {
-    text.chars().take(MAX_TEXT_CHARS).map(|letter| if letter.is_control() { '\u{fffd}' } else { letter }).collect()
+    text.chars().take(MAX_TEXT_CHARS).map(|letter| if is_unsafe_char(letter) { '\u{fffd}' } else { letter }).collect()
 }
 
 /// Adds a description of the request to its audit line.
@@ -349,7 +350,7 @@ mod tests {
 
     #[test]
     fn text_from_clients_is_bounded_and_has_no_control_characters() {
-        assert_eq!(sanitize("a\n\x1b[2Jb"), "a\u{fffd}\u{fffd}[2Jb");
+        assert_eq!(sanitize("a\n\x1b[2Jb\u{202e}"), "a\u{fffd}\u{fffd}[2Jb\u{fffd}");
         assert_eq!(sanitize(&"x".repeat(5000)).len(), MAX_TEXT_CHARS);
     }
 }

@@ -18,6 +18,7 @@ use super::action::ApiAction;
 use super::forwarded::TrustedProxies;
 use crate::api::problem::{ApiError, FORBIDDEN, NOT_AUTHENTICATED};
 use crate::api::tokens::{AcceptedTokens, Role, Terms, TokenHash};
+use crate::node::service::ExpiryClock;
 use crate::runtime::clock;
 
 /// The interval between log warnings about expiring tokens.
@@ -34,6 +35,7 @@ pub(super) const INSUFFICIENT_SCOPE_CHALLENGE: HeaderValue =
 pub(crate) struct AccessPolicy {
     /// The accepted tokens; `None` if authentication is off.
     tokens: Option<Arc<ArcSwap<AcceptedTokens>>>,
+    clock: Arc<ExpiryClock>,
     open_metrics: bool,
     /// The proxies whose `X-Forwarded-For` is trusted.
     proxies: Arc<TrustedProxies>,
@@ -45,19 +47,25 @@ impl AccessPolicy {
     /// Allows every request. Meant for a node that is reachable only from its own machine.
     #[must_use]
     pub(crate) fn open() -> Self {
-        Self { tokens: None, open_metrics: true, proxies: Arc::default(), generation: Arc::default() }
+        Self {
+            tokens: None,
+            clock: Arc::default(),
+            open_metrics: true,
+            proxies: Arc::default(),
+            generation: Arc::default(),
+        }
     }
 
     /// Requires one of the tokens in a set that its owner replaces.
     #[must_use]
-    pub(crate) fn following(tokens: Arc<ArcSwap<AcceptedTokens>>) -> Self {
-        Self { tokens: Some(tokens), open_metrics: false, ..Self::open() }
+    pub(crate) fn following(tokens: Arc<ArcSwap<AcceptedTokens>>, clock: Arc<ExpiryClock>) -> Self {
+        Self { tokens: Some(tokens), clock, open_metrics: false, ..Self::open() }
     }
 
     /// Requires a token of this file, except for `/metrics` if `open_metrics` is set.
     #[cfg(test)]
     pub(crate) fn with_tokens(tokens: crate::api::tokens::Tokens, open_metrics: bool) -> Self {
-        Self { open_metrics, ..Self::following(Arc::new(ArcSwap::from_pointee(tokens.into()))) }
+        Self { open_metrics, ..Self::following(Arc::new(ArcSwap::from_pointee(tokens.into())), Arc::default()) }
     }
 
     /// Trusts `X-Forwarded-For` from proxies in these networks, given as address and prefix length.
@@ -128,13 +136,13 @@ impl AccessPolicy {
 
         let tokens = tokens.load();
         let Some(position) = tokens.position_of(presented) else {
-            return Err(not_authenticated("the token is unknown, or has been revoked", INVALID_TOKEN_CHALLENGE));
+            return Err(unknown_token_error());
         };
 
         let token = &tokens.all()[position];
         token.mark_used();
         let (held, terms) = (token.role, token.terms);
-        if is_expired(terms) {
+        if self.is_expired(terms) {
             let detail = format!("the token expired at {}", terms.expiry_text().unwrap_or_default());
             return Err(not_authenticated(detail, INVALID_TOKEN_CHALLENGE)
                 .with_hint("ask an operator for a new one: kvctl token rotate NAME --expires 90d"));
@@ -144,6 +152,11 @@ impl AccessPolicy {
         }
 
         Ok(Some(found(&tokens, position)))
+    }
+
+    /// Whether a token has expired. The clock is read only if it has an expiry.
+    pub(super) fn is_expired(&self, terms: Terms) -> bool {
+        terms.expires_at.is_some() && terms.is_expired(self.clock.now_micros() / 1_000_000)
     }
 
     /// Logs a warning for each token that has expired or soon will, now and once a day, until it is dropped.
@@ -157,7 +170,7 @@ impl AccessPolicy {
     /// Warns of tokens that have expired or soon will.
     pub(crate) fn log_expiries(&self) {
         let Some(tokens) = self.tokens() else { return };
-        let now = clock::wall_micros() / 1_000_000;
+        let now = self.clock.now_micros() / 1_000_000;
         for accepted in tokens.all() {
             let (token, at) = (&accepted.name, accepted.terms.expiry_text());
             if accepted.terms.is_expired(now) {
@@ -169,9 +182,8 @@ impl AccessPolicy {
     }
 }
 
-/// Whether a token has expired. The clock is read only if it has an expiry.
-pub(super) fn is_expired(terms: Terms) -> bool {
-    terms.expires_at.is_some() && terms.is_expired(clock::wall_micros() / 1_000_000)
+pub(super) fn unknown_token_error() -> ApiError {
+    not_authenticated("the token is unknown, or has been revoked", INVALID_TOKEN_CHALLENGE)
 }
 
 /// Extracts the token from `Authorization: Bearer …`. The scheme is case-insensitive.
@@ -211,7 +223,7 @@ fn not_authenticated(detail: impl Into<Cow<'static, str>>, challenge: &'static s
         .with_hint("send 'Authorization: Bearer <token>'; 'kvctl token create' makes one")
 }
 
-fn forbidden(needed: Role, held: Role) -> ApiError {
+pub(super) fn forbidden(needed: Role, held: Role) -> ApiError {
     let challenge = match needed {
         Role::Admin => "Bearer realm=\"kvstore\", error=\"insufficient_scope\", scope=\"admin\"",
         Role::Write => "Bearer realm=\"kvstore\", error=\"insufficient_scope\", scope=\"write\"",

@@ -137,6 +137,7 @@ fn check_operations<S: NodeService>(
     }
 
     let is_read_only = operations.iter().all(|operation| matches!(operation, BatchOperation::Get { .. }));
+    // A token that was revoked while the body arrived writes nothing.
     if !is_read_only {
         api.shared.access.require(Role::Write, &parts.headers)?;
     }

@@ -17,7 +17,7 @@ use protocol::key::Key;
 use protocol::watch::WatchCursor;
 
 use super::action::WATCH_PATH;
-use super::auth::{self, AccessPolicy};
+use super::auth::AccessPolicy;
 use super::internal_keys::KeyVisibility;
 use super::query::{QueryError, for_each_parameter, invalid_value, key_after_prefix, parse_bytes, parse_flag};
 use super::state::Api;
@@ -242,7 +242,7 @@ impl WatchAuthorization {
             if let Some(token) = tokens.as_ref().and_then(|tokens| tokens.all().get(self.position)) {
                 token.mark_used();
             }
-            return !auth::is_expired(self.terms);
+            return !self.access.is_expired(self.terms);
         }
 
         // This token set has not been checked yet. The token may be gone from it, or have another prefix or expiry.

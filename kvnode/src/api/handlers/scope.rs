@@ -19,6 +19,10 @@ use crate::api::types::BatchOperation;
 #[derive(Clone)]
 struct TokenGrants(Arc<[Grant]>);
 
+/// The role of a token that may not write, stored in the request's extensions.
+#[derive(Clone)]
+struct ReadOnlyRole(Role);
+
 /// Rejects a request that none of the token's grants covers.
 pub(super) fn check_request(action: ApiAction, parts: &mut Parts, grants: Arc<[Grant]>) -> Result<(), ApiError> {
     let role = action.role().unwrap_or(Role::Read);
@@ -88,14 +92,24 @@ fn outside_prefix_error(grants: &[Grant], role: Role) -> ApiError {
         .with_header(http::header::WWW_AUTHENTICATE, auth::INSUFFICIENT_SCOPE_CHALLENGE)
 }
 
-/// Rejects a batch if the token's grants do not cover one of its operations.
+/// Keeps the token's role for [`check_batch`]. A request sees one version of its token, even if that changes while the
+/// body arrives.
+pub(super) fn keep_role(action: ApiAction, parts: &mut Parts, role: Role) {
+    if action == ApiAction::Batch && role < Role::Write {
+        parts.extensions.insert(ReadOnlyRole(role));
+    }
+}
+
+/// Rejects a batch if the token's role or grants do not cover one of its operations.
 pub(super) fn check_batch(parts: &Parts, operations: &[BatchOperation]) -> Result<(), ApiError> {
+    let writes = || operations.iter().any(|operation| !matches!(operation, BatchOperation::Get { .. }));
+    if let Some(ReadOnlyRole(held)) = parts.extensions.get().filter(|_| writes()) {
+        return Err(auth::forbidden(Role::Write, *held));
+    }
+
     let Some(TokenGrants(grants)) = parts.extensions.get() else { return Ok(()) };
-    // A token that may write nothing gets the error for its role instead.
-    let may_write = allows(grants, Role::Write, |_| true);
     for operation in operations {
-        let is_write = may_write && !matches!(operation, BatchOperation::Get { .. });
-        let role = if is_write { Role::Write } else { Role::Read };
+        let role = if matches!(operation, BatchOperation::Get { .. }) { Role::Read } else { Role::Write };
         // An invalid key fails only its own operation, as in any batch.
         if kv::parse_key(operation_key(operation)).is_ok_and(|key| !allows_key(grants, role, key.as_bytes())) {
             return Err(outside_prefix_error(grants, role));

@@ -218,6 +218,7 @@ impl<S: NodeService> Api<S> {
         let mut grant = self.authenticate(required_role, parts)?;
         grant.account.count_request();
 
+        scope::keep_role(action, parts, grant.role);
         if let Some(grants) = grant.limiting_grants.take() {
             scope::check_request(action, parts, grants)?;
         }
@@ -347,7 +348,7 @@ impl<S: NodeService> Api<S> {
             ApiAction::RecordBackup => super::backup::record(self, parts, body).await,
             ApiAction::ListTokens => super::tokens::list(self, parts).await,
             ApiAction::ChangeTokens => super::tokens::change(self, parts, body).await,
-            ApiAction::ExportTokens => super::tokens::export(self, parts),
+            ApiAction::ExportTokens => super::tokens::export(self, parts).await,
             ApiAction::Cluster => cluster::cluster(self, parts),
             ApiAction::Health => health::health(self, parts).await,
             ApiAction::Ring => cluster::ring(self, parts),

@@ -6,12 +6,13 @@ use http::StatusCode;
 use http::request::Parts;
 
 use super::state::Api;
-use super::{audit, query};
+use super::{audit, auth, query};
 use crate::api::body::{self, RequestBody};
 use crate::api::problem::{ApiError, INVALID_BODY, NOT_KEPT, QUORUM_UNAVAILABLE, TOKEN_CONFLICT};
 use crate::api::response::{HttpResponse, json};
 use crate::api::tokens::{
-    MAX_REGISTRY_BYTES, TokenChange, TokenChangeDocument, TokenEffect, TokenListDocument, TokenRefusal, TokenRegistry,
+    MAX_REGISTRY_BYTES, Role, TokenChange, TokenChangeDocument, TokenEffect, TokenListDocument, TokenRefusal,
+    TokenRegistry,
 };
 use crate::api::types::Outcome;
 use crate::node::service::{NodeService, TokenChangeError};
@@ -29,11 +30,13 @@ pub(super) async fn list<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<
     query::reject_parameters(parts.uri.query())?;
     require_authentication(api)?;
     let document: TokenListDocument = api.node.list_tokens(api.shared.access.hash_of(&parts.headers)).await;
+    // The peers' copies may have revoked the caller.
+    api.shared.access.require(Role::Admin, &parts.headers)?;
     Ok(json(StatusCode::OK, &document))
 }
 
 /// Creates, updates, rotates or revokes tokens; role admin. Safe to repeat. It returns once every reachable node has
-/// stored the change. Only `update` and `apply` need a quorum, so check `nodes.has_quorum` after a revocation.
+/// stored the change. Only a revocation works without a quorum, so check `nodes.has_quorum` after it.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/admin/change-tokens", operation_id = "changeTokens", tag = "admin",
     request_body = TokenChange, responses(
     (status = 200, description = "What has changed, and on which nodes", body = TokenChangeDocument),
@@ -60,12 +63,22 @@ pub(super) async fn change<S: NodeService>(
 
 /// Returns the hashes of the tokens that the cluster keeps, and of the revoked ones, for a backup; role read, without
 /// a prefix.
-#[cfg_attr(test, utoipa::path(get, path = "/v1/kv-tokens", operation_id = "exportTokens", tag = "cluster", responses(
+#[cfg_attr(test, utoipa::path(get, path = "/v1/kv-tokens", operation_id = "exportTokens", tag = "cluster",
+    params(("quorum" = Option<bool>, Query, description = "Merge the copies of a quorum first, or fail with 503")),
+    responses(
     (status = 200, description = "The responding node's copy", body = TokenRegistry),
     (status = "default", response = super::openapi::ProblemAnswer))))]
-pub(super) fn export<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpResponse, ApiError> {
-    query::reject_parameters(parts.uri.query())?;
-    let registry: TokenRegistry = api.node.token_registry();
+pub(super) async fn export<S: NodeService>(api: &Api<S>, parts: &Parts) -> Result<HttpResponse, ApiError> {
+    let mut needs_quorum = false;
+    query::for_each_parameter(parts.uri.query().unwrap_or_default(), &["quorum"], |name, value| {
+        query::parse_flag(name, value).map(|is_set| needs_quorum = is_set)
+    })?;
+
+    let registry: TokenRegistry = if needs_quorum {
+        api.node.quorum_token_registry().await.map_err(change_error)?
+    } else {
+        api.node.token_registry()
+    };
     Ok(json(StatusCode::OK, &registry))
 }
 
@@ -97,9 +110,10 @@ fn change_error(error: TokenChangeError) -> ApiError {
                 .with_hint("finish the upgrade, or change the nodes' token files")
         }
         TokenChangeError::NoQuorum(names) => {
-            ApiError::new(QUORUM_UNAVAILABLE, format!("this change needs a quorum, which lacks {}", names.join(", ")))
-                .with_hint("creating, rotating and revoking a token work without one")
+            ApiError::new(QUORUM_UNAVAILABLE, format!("this request needs a quorum, which lacks {}", names.join(", ")))
+                .with_hint("only a revocation, and a backup with --consistency one, work without a quorum")
         }
+        TokenChangeError::CallerRefused => auth::unknown_token_error(),
         TokenChangeError::Busy => ApiError::overloaded("other changes of the tokens kept this one waiting"),
         TokenChangeError::NotStored => {
             ApiError::new(NOT_KEPT, "no node has stored the change, so it may not outlast a restart")

@@ -1,9 +1,12 @@
 //! Tests of tokens with a key prefix, and of the rejection of ambiguous headers.
 
+use std::sync::Arc;
+
 use super::fake::FakeNode;
 use super::{TestResponse, api, limited_token, send_request, token};
+use crate::api::auth::AccessPolicy;
 use crate::api::limits::Limits;
-use crate::api::tokens::Role;
+use crate::api::tokens::{Grant, Role, StoredToken, Terms, TokenDefinition, TokenHash, TokenRegistry, Tokens};
 
 #[tokio::test]
 async fn closed_cluster_serves_only_the_restore_of_an_admin() {
@@ -121,15 +124,10 @@ async fn ambiguous_headers_are_refused() {
 
 #[tokio::test]
 async fn each_request_needs_one_grant_that_covers_it() {
-    use crate::api::tokens::{Grant, StoredToken, Terms, TokenDefinition, TokenHash, TokenRegistry, Tokens};
     let all = ["read", "read:a/", "read:b/", "write:a/", "write:a/b/", "write:b/"];
     for chosen in 1..1 << all.len() {
         let chosen: Vec<&str> = (0..all.len()).filter(|at| chosen >> at & 1 == 1).map(|at| all[at]).collect();
-        let grants = chosen.iter().map(|text| Grant::parse(text).unwrap()).collect();
-        let token = TokenDefinition::new("app", TokenHash::of(b"secret"), grants, Terms::default());
-        let tokens = vec![StoredToken { version: 1, token, created_by: None, line: None }];
-        let file = Tokens::new(Vec::new(), TokenRegistry { tokens, ..TokenRegistry::default() });
-        let access = crate::api::auth::AccessPolicy::with_tokens(file, false);
+        let access = AccessPolicy::with_tokens(only_token(&chosen.join(" "), Terms::default()), false);
         let api = super::api_with_access(&FakeNode::default(), access, Limits::default());
         let is_allowed = async |line: &str, body: String| {
             let status = send_request(&api, line, &[("authorization", "Bearer secret")], body).await.status;
@@ -163,5 +161,51 @@ async fn each_request_needs_one_grant_that_covers_it() {
             assert_eq!(is_allowed(line, String::new()).await, may_read(""), "{chosen:?}: {line}");
         }
         assert!(!is_allowed("GET /v1/admin/tokens", String::new()).await);
+    }
+}
+
+/// Returns the tokens of a node that accepts only `secret`.
+fn only_token(grants: &str, terms: Terms) -> Tokens {
+    let grants = grants.split(' ').map(|text| Grant::parse(text).unwrap()).collect();
+    let token = TokenDefinition::new("app", TokenHash::of(b"secret"), grants, terms);
+    let tokens = vec![StoredToken { version: 1, token, created_by: None, line: None }];
+    Tokens::new(Vec::new(), TokenRegistry { tokens, ..TokenRegistry::default() })
+}
+
+#[tokio::test]
+async fn a_batch_writes_only_what_the_token_allowed_when_its_head_arrived() {
+    let versions = ["read", "read:a/", "read:a/ write:b/", "read write:b/", "write:a/", "write"];
+    for (before, after) in versions.iter().flat_map(|before| versions.map(|after| (*before, after))) {
+        let access = AccessPolicy::with_tokens(only_token(before, Terms::default()), false);
+        let api = super::api_with_access(&FakeNode::default(), access.clone(), Limits::default());
+        let frame = futures_util::stream::once(async move {
+            access.replace_tokens(only_token(after, Terms::default()));
+            let body = bytes::Bytes::from(r#"{"operations":[{"op":"put","key":"a/k","value":""}]}"#);
+            Ok::<_, std::io::Error>(hyper::body::Frame::data(body))
+        });
+
+        let request = http::Request::post("/v1/batch").header("host", "node").header("authorization", "Bearer secret");
+        let request = request.body(http_body_util::StreamBody::new(Box::pin(frame))).expect("a request");
+        let status = api.respond(request, &super::session(&api)).await.status();
+        let is_allowed = before.starts_with("write") && after.contains("write");
+        assert_eq!(status, if is_allowed { 200 } else { 403 }, "from {before} to {after}");
+    }
+}
+
+#[tokio::test]
+async fn a_token_expires_by_the_time_of_the_cluster() {
+    let own_seconds = crate::runtime::clock::wall_micros() / 1_000_000;
+    for (expires_at, cluster_seconds, expected) in
+        [(own_seconds - 600, own_seconds - 3600, 404), (own_seconds + 600, own_seconds + 3600, 401)]
+    {
+        let tokens = only_token("read", Terms::new(Some(expires_at), None)).into();
+        let clock = Arc::new(crate::node::service::ExpiryClock::default());
+        clock.set(cluster_seconds * 1_000_000);
+        let access = AccessPolicy::following(Arc::new(arc_swap::ArcSwap::from_pointee(tokens)), clock);
+        let api = super::api_with_access(&FakeNode::default(), access, Limits::default());
+        assert_eq!(
+            send_request(&api, "GET /v1/kv/k", &[("authorization", "Bearer secret")], "").await.status,
+            expected
+        );
     }
 }

@@ -351,6 +351,10 @@ impl NodeService for FakeNode {
         TokenRegistry::default()
     }
 
+    async fn quorum_token_registry(&self) -> Result<TokenRegistry, TokenChangeError> {
+        Err(TokenChangeError::NoQuorum(vec!["b1".to_owned(), "c1".to_owned()]))
+    }
+
     async fn relay(&self, _peer: NodeId, _request: Bytes, _deadline: Instant) -> Result<Bytes, RelayError> {
         Err(RelayError::Unreachable)
     }

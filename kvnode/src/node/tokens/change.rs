@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kvnode_api::tokens::{
-    TokenChange, TokenChangeDocument, TokenFacts, TokenHash, TokenListDocument, TokenNodes, TokenUse,
+    Role, TokenChange, TokenChangeDocument, TokenFacts, TokenHash, TokenListDocument, TokenNodes, TokenRegistry,
+    TokenUse,
 };
 use protocol::id::NodeId;
 
@@ -32,6 +33,13 @@ pub(in crate::node) async fn list(state: &TokenState, caller: Option<TokenHash>)
 
     let (tokens, copy) = state.list();
     TokenListDocument { tokens, uses, caller, registry: copy.registry.clone(), nodes }
+}
+
+/// Returns a copy that has every change which a quorum has stored.
+pub(in crate::node) async fn read_quorum(state: &TokenState) -> Result<TokenRegistry, TokenChangeError> {
+    let (replies, is_stored) = compare_and_persist(state, &connected_peers(state), Comparison::Fingerprint).await;
+    let nodes = describe_nodes(state, replies.keys(), is_stored);
+    if nodes.has_quorum { Ok(state.registry()) } else { Err(TokenChangeError::NoQuorum(nodes.missing)) }
 }
 
 pub(in crate::node) async fn execute(
@@ -89,8 +97,14 @@ async fn execute_in_turn(
         return Err(TokenChangeError::NoQuorum(before.missing));
     }
 
+    // The request was authenticated by this node's copy, which may have lacked the caller's revocation.
+    let now_micros = state.clock.now_micros();
+    if caller.is_some_and(|hash| !is_admin(state, hash, now_micros)) {
+        return Err(TokenChangeError::CallerRefused);
+    }
+
     let (accepted, copy) = state.list();
-    let facts = TokenFacts { accepted: &accepted, registry: &copy.registry, caller, now_micros: clock::wall_micros() };
+    let facts = TokenFacts { accepted: &accepted, registry: &copy.registry, caller, now_micros };
     let decision = change.decide(facts).map_err(TokenChangeError::Refused)?;
     state.merge(&decision.delta);
 
@@ -101,6 +115,12 @@ async fn execute_in_turn(
         return Err(TokenChangeError::NotStored);
     }
     Ok(TokenChangeDocument { effects: decision.effects, registry: state.registry(), nodes })
+}
+
+fn is_admin(state: &TokenState, hash: TokenHash, now_micros: u64) -> bool {
+    let accepted = state.accepted.load();
+    let token = accepted.all().iter().rfind(|token| token.hash == hash);
+    token.is_some_and(|token| token.role == Role::Admin && !token.terms.is_expired(now_micros / 1_000_000))
 }
 
 /// Sorts the nodes by whether they have stored the current tokens.

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::state::TokenState;
+use crate::node::membership::clocks;
 use crate::peer::{PeerReply, PeerRequest, Responder, TrafficClass};
 use crate::runtime::clock;
 
@@ -55,13 +56,14 @@ pub(super) enum Comparison {
     Push,
 }
 
-/// Compares copies and dates the uses of tokens, until shutdown.
+/// Compares copies, dates the uses of tokens and sets their clock, until shutdown.
 pub(in crate::node) async fn run(state: Arc<TokenState>) {
     // The fingerprint that this node's copy had when it last compared with each peer.
     let mut compared: BTreeMap<NodeId, String> = BTreeMap::new();
     for round in 0_usize.. {
         clock::sleep(ROUND_INTERVAL).await;
         state.record_uses();
+        set_clock(&state);
 
         let fingerprint = state.copy().fingerprint.clone();
         let mut peers = connected_peers(&state);
@@ -77,6 +79,11 @@ pub(in crate::node) async fn run(state: Arc<TokenState>) {
 /// Merges the copies of all peers that respond in time.
 pub(in crate::node) async fn catch_up(state: &TokenState) {
     compare_and_persist(state, &connected_peers(state), Comparison::Fingerprint).await;
+    set_clock(state);
+}
+
+fn set_clock(state: &TokenState) {
+    state.clock.set(clocks::now_micros(&state.members));
 }
 
 /// Returns the names of this node, of the ring's nodes, and of those that wait to join it.

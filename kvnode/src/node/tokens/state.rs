@@ -14,6 +14,7 @@ use kvnode_api::tokens::{
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use crate::node::admin::expiry_clock::ExpiryClock;
 use crate::node::membership::members::Members;
 use crate::node::parts::{LoadError, NodeParts};
 use crate::node::replica::state::Replica;
@@ -50,6 +51,7 @@ pub(in crate::node) struct TokenState {
     pub(super) tasks: Tasks,
     storage: Storage,
     pub(in crate::node) accepted: Arc<ArcSwap<AcceptedTokens>>,
+    pub(in crate::node) clock: Arc<ExpiryClock>,
     sources: Mutex<Sources>,
     /// The fingerprint of the copy on disk. It is locked until a write ends, so at most one is queued.
     stored: Arc<tokio::sync::Mutex<String>>,
@@ -75,6 +77,7 @@ impl TokenState {
             tasks: parts.tasks.clone(),
             storage: parts.storage.clone(),
             accepted: Arc::default(),
+            clock: Arc::default(),
             stored: Arc::new(tokio::sync::Mutex::new(copy.fingerprint.clone())),
             sources: Mutex::new(Sources { file: Vec::new(), copy }),
             last_uses: Mutex::default(),

@@ -92,11 +92,7 @@ pub(crate) async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit
         prefix: restore.prefix.as_ref().map(|prefix| prefix.as_bytes().to_vec()),
         cluster: restore.cluster.clone(),
         identities: restore.identity.clone(),
-        tokens: match (restore.with_tokens, restore.finish) {
-            (true, _) => RestoredTokens::All,
-            (false, true) => RestoredTokens::Revocations,
-            (false, false) => RestoredTokens::OwnRevocations,
-        },
+        tokens: if restore.with_tokens { RestoredTokens::All } else { RestoredTokens::Revocations },
     };
     match restore::run(session, &options).await? {
         RestoreOutcome::Checked(verified, preview) => show(session, &verified, preview.as_ref()).map(|()| Exit::Ok),

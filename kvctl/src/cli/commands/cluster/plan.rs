@@ -40,7 +40,7 @@ pub(super) async fn run(session: &Session, target: &Target, plan: &ClusterPlanAr
         tools: tool_options(&plan.engine, &plan.ansible),
         out: plan.out.clone(),
     };
-    let tokens = DeclaredTokens::of(target, plan.prune_tokens)?;
+    let tokens = DeclaredTokens::of(session, target, plan.prune_tokens)?;
     let plan = async |session: &Session| dispatch::plan(session, target, &options).await;
     declared::with_differences(session, target, tokens.as_ref(), plan).await
 }

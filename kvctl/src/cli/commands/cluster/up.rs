@@ -138,7 +138,7 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
     if up.repair_only {
         return bring_up(session).await;
     }
-    let tokens = DeclaredTokens::of(target, up.prune_tokens)?;
+    let tokens = DeclaredTokens::of(session, target, up.prune_tokens)?;
     if up.dry_run {
         return declared::with_differences(session, target, tokens.as_ref(), bring_up).await;
     }

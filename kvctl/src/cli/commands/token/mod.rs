@@ -7,7 +7,9 @@ mod listing;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 
-use kvnode_api::tokens::{Grant, KVCTL_TOKEN, Role, Terms, Token, TokenEdit, parse_expiry, parse_pacing, parse_rate};
+use kvnode_api::tokens::{
+    Grant, KVCTL_TOKEN, Role, Terms, Token, TokenEdit, find_prefix_mistake, parse_expiry, parse_pacing, parse_rate,
+};
 use kvnode_runtime::clock;
 use protocol::key::Key;
 use serde::Serialize;
@@ -15,11 +17,10 @@ use serde::Serialize;
 use crate::cluster::credentials::declared::{DeclaredTokens, TokenDifferences};
 use crate::cluster::credentials::tokens::{self, NewToken, TokenRotation};
 use crate::cluster::credentials::{rotation, token_copies};
-use crate::cluster::dispatch::{ClusterHandle, Target};
+use crate::cluster::dispatch::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::declared_tokens;
-use crate::lifecycle::spec_file::SpecFile;
 use crate::session::Session;
 
 /// Commands on tokens.
@@ -63,7 +64,7 @@ pub struct NewTokenArgs {
     #[arg(long, value_parser = parse_prefix)]
     pub prefix: Option<String>,
     /// Instead of --role and --prefix: read:PREFIX, write:PREFIX, or a role for all keys; may be repeated
-    #[arg(long, value_name = "GRANT", value_parser = Grant::parse, conflicts_with_all = ["role", "prefix"])]
+    #[arg(long, value_name = "GRANT", value_parser = Grant::parse_checked, conflicts_with_all = ["role", "prefix"])]
     pub allow: Vec<Grant>,
     /// `off`: never slow this token down for other tokens, nor them for it [default: on]
     #[arg(long, value_name = "on|off", value_parser = parse_pacing)]
@@ -119,7 +120,7 @@ pub struct TokenUpdateArgs {
     /// Name of the token
     pub name: String,
     /// Replace all grants: read:PREFIX, write:PREFIX, or a role for all keys; may be repeated
-    #[arg(long, group = "edit", value_name = "GRANT", value_parser = Grant::parse)]
+    #[arg(long, group = "edit", value_name = "GRANT", value_parser = Grant::parse_checked)]
     pub allow: Vec<Grant>,
     /// When it expires: a duration such as 90d, a date, or never
     #[arg(long, group = "edit", value_name = "WHEN")]
@@ -138,7 +139,7 @@ pub struct TokenUpdateArgs {
 /// Apply declared tokens.
 #[derive(Debug, clap::Args)]
 pub struct TokenApplyArgs {
-    /// A cluster.yaml, or a file with only its key `tokens`
+    /// A cluster.yaml, which selects its cluster, or a file with only the key `tokens`
     #[arg(short, long, value_name = "FILE")]
     pub file: PathBuf,
     /// Revoke the tokens that the file lacks, for good
@@ -207,10 +208,13 @@ impl From<RoleName> for Role {
 }
 
 fn parse_prefix(text: &str) -> Result<String, String> {
-    if (1..=Key::MAX_BYTES).contains(&text.len()) {
-        return Ok(text.to_owned());
+    if !(1..=Key::MAX_BYTES).contains(&text.len()) {
+        return Err(format!("a key must have 1 to {} bytes", Key::MAX_BYTES));
     }
-    Err(format!("a key must have 1 to {} bytes", Key::MAX_BYTES))
+    match find_prefix_mistake(text) {
+        Some(mistake) => Err(format!("{mistake}; if the keys do begin with this text, use --allow ROLE=PREFIX")),
+        None => Ok(text.to_owned()),
+    }
 }
 
 /// Parses the value of `--expires`. Returns `None` for `never`.
@@ -300,15 +304,18 @@ fn generate(session: &Session, args: &TokenGenerateArgs) -> Result<(), CommandEr
 }
 
 async fn apply(session: &Session, target: &Target, args: &TokenApplyArgs) -> Result<Exit, CommandError> {
-    let file = SpecFile::read(&args.file)?;
+    let file = target.file().expect("invariant: the command's properties name its file");
     let Some(tokens) = &file.tokens else {
         return Err(CommandError::usage(format!("{} lacks the key `tokens`", file.name()))
             .hint("to make an entry for it: kvctl token generate NAME --out FILE"));
     };
-    refuse_other_cluster(session, target, &file)?;
 
-    let declared = DeclaredTokens::new(tokens, args.prune_tokens);
+    let declared = DeclaredTokens::new(session, tokens, args.prune_tokens);
     let store = tokens::open(session, target).await?;
+    let differences = declared.compare_with(&store)?;
+    let cluster = target.describe();
+    session.ui.note(format!("cluster: {cluster}"));
+
     let show = |differences: &TokenDifferences| {
         if session.is_machine_readable() {
             return session.ui.json(differences);
@@ -316,24 +323,15 @@ async fn apply(session: &Session, target: &Target, args: &TokenApplyArgs) -> Res
         session.ui.line(differences.render(!args.dry_run))
     };
     if args.dry_run {
-        let differences = declared.compare_with(&store)?;
         return show(&differences).map(|()| differences.dry_run_exit(Exit::Ok));
     }
-    declared.apply(session, &store, show).await.map(|()| Exit::Ok)
-}
 
-/// Refuses a file that names another cluster than the context. An endpoint has no name to compare.
-fn refuse_other_cluster(session: &Session, target: &Target, file: &SpecFile) -> Result<(), CommandError> {
-    let Some(named) = file.named_cluster().filter(|_| session.settings.reach.endpoints.is_empty()) else {
-        return Ok(());
-    };
-    let recorded = ClusterHandle::recorded(session, target).ok();
-    let selected = recorded.as_ref().map_or(target.request.label.as_str(), |cluster| cluster.dir().cluster().as_str());
-    if selected == named {
-        return Ok(());
+    // A pipeline has stated its intent with --prune-tokens.
+    let revoked = differences.revoked_names();
+    if !revoked.is_empty() && session.settings.interactive {
+        session.ui.confirm(&format!("This revokes {} in {cluster} for good", revoked.join(", ")), "revoke")?;
     }
-    Err(CommandError::usage(format!("{} describes cluster {named}, but the context is {selected}", file.name()))
-        .hint(format!("nothing was changed; use a context named {named}, or --endpoint")))
+    declared.apply(session, &store, show).await.map(|()| Exit::Ok)
 }
 
 /// Prints a new token, which cannot be shown again.

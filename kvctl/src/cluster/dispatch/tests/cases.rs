@@ -29,7 +29,8 @@ const CLUSTERS: [(&str, &str); 6] = [
 ];
 const UNKNOWN: &str = "new-dev";
 
-const FILES: [TestFile; 5] = [
+const FILES: [TestFile; 6] = [
+    TestFile { cluster: "edge", provider: "local", text: "cluster: edge" },
     TestFile { cluster: "dev", provider: "local", text: "cluster: dev" },
     TestFile { cluster: "prod", provider: "local", text: "cluster: prod" },
     TestFile { cluster: "prod", provider: "hosts", text: "cluster: prod\nzones: [{name: a, hosts: [127.0.9.1]}]" },
@@ -94,6 +95,7 @@ impl Case {
         match self.command.scope {
             ProviderScope::Api => self.name.is_none() && self.file.is_none() && self.provider.is_none(),
             ProviderScope::Only(_) => self.provider.is_none(),
+            ProviderScope::AnyOrApi => self.name.is_none() && self.file.is_some() && self.provider.is_none(),
             ProviderScope::Any | ProviderScope::NotLocal => true,
         }
     }
@@ -131,7 +133,15 @@ fn vary<T: Copy>(cases: &[Case], values: &[T], set: fn(Case, T) -> Case) -> Vec<
 }
 
 pub(super) fn all_cases() -> Vec<Case> {
-    let mut cases = vary(&[Case::default()], &COMMANDS, |case, command| Case { command, ..case });
+    cases_of(&COMMANDS)
+}
+
+pub(super) fn token_apply_cases() -> Vec<Case> {
+    cases_of(&[TestCommand { words: "token apply", scope: ProviderScope::AnyOrApi, ..DOWN }])
+}
+
+fn cases_of(commands: &[TestCommand]) -> Vec<Case> {
+    let mut cases = vary(&[Case::default()], commands, |case, command| Case { command, ..case });
     cases = vary(&cases, &names(), |case, name| Case { name, ..case });
     cases = vary(&cases, &or_absent(FILES), |case, file| Case { file, ..case });
     cases = vary(&cases, &or_absent(Provider::ALL), |case, provider| Case { provider, ..case });

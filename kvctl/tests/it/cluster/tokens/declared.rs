@@ -3,6 +3,8 @@
 use std::fs;
 
 use super::{LocalTestCluster, RemoteOperator, status};
+use crate::cluster::health::on_a_terminal;
+use crate::cluster::local::free_ports;
 
 #[test]
 fn declared_tokens_are_planned_applied_and_pruned_only_on_request() {
@@ -51,4 +53,42 @@ fn declared_tokens_are_planned_applied_and_pruned_only_on_request() {
     assert!(applied.contains("stays revoked  ci") && applied.contains("undeclared     pipeline"), "{applied}");
     assert_eq!([status(&local, &shop, "config/a"), status(&local, &ci, "a")], [200, 401]);
     assert_eq!(local.pids(), pids, "no node was restarted");
+}
+
+#[test]
+fn apply_changes_the_cluster_of_its_file_and_asks_before_it_revokes() {
+    let local = LocalTestCluster::started();
+    let [api, peer, gossip] = free_ports();
+    let entry = local.succeeds("token generate tester --role admin --out tester.token");
+    let staging = format!("cluster: staging\nports: {{api: {api}, peer: {peer}, gossip: {gossip}}}\n");
+    fs::write(local.path("staging.yaml"), &staging).unwrap();
+    local.succeeds("cluster up -f staging.yaml");
+    local.succeeds("token create old");
+    local.succeeds("context use local");
+    let shop = local.succeeds("token create shop");
+    let names_in = |context: &str| {
+        let rows = local.json(0, &format!("token list --context {context}"));
+        Vec::from_iter(rows.as_array().unwrap().iter().map(|row| row["name"].as_str().unwrap().to_owned())).join(" ")
+    };
+
+    fs::write(local.path("staging.yaml"), format!("{staging}tokens:\n{entry}")).unwrap();
+    let prune = local.command(&format!("token apply -f {} --prune-tokens", local.path("staging.yaml").display()));
+    assert_eq!(on_a_terminal(&prune, "no\n"), Some(13));
+    assert_eq!(names_in("staging"), "kvctl old");
+    assert_eq!(on_a_terminal(&prune, "revoke\n"), Some(0));
+    assert_eq!([names_in("staging"), names_in("local")], ["kvctl tester", "kvctl shop"]);
+
+    // The variable was exported for an application of the other cluster.
+    let admin_token = local.dir().with_file_name("staging").join("admin.token");
+    let mut apply = local.command(&format!("token apply -f staging.yaml --token-file {}", admin_token.display()));
+    let applied = apply.env("KVCTL_ENDPOINT", &local.credentials().0[0]).output().unwrap();
+    assert!(applied.status.success() && String::from_utf8_lossy(&applied.stderr).contains("cluster: staging"));
+
+    fs::write(local.path("tokens.yaml"), format!("tokens:\n{entry}    expires: 2020-01-31\n")).unwrap();
+    local.succeeds("context use staging");
+    let applied = local.exits(0, "token apply -f tokens.yaml");
+    assert!(applied.contains("cluster: staging") && applied.contains("tester expired at 2020-01-31"), "{applied}");
+    local.succeeds("cluster down staging --delete-data --yes");
+    local.succeeds("context use local");
+    assert_eq!((names_in("local").as_str(), status(&local, &shop, "k")), ("kvctl shop", 200));
 }

@@ -1,6 +1,7 @@
 //! Tokens that the cluster keeps, as operators with and without a state directory change them.
 
 mod declared;
+mod grants;
 mod random_lives;
 mod upgrade;
 
@@ -156,7 +157,11 @@ fn a_revocation_reaches_a_node_that_was_down_and_works_without_a_quorum() {
     assert!(alice.exits(0, "token revoke first").1.contains("c1 did not respond"));
     local.kill([&local.pids()["b1"]]);
     assert!(alice.exits(14, "token revoke second").1.contains("no quorum"));
-    assert!(alice.exits(1, "token update third --rate 5").1.contains("needs a quorum"));
+    for line in ["token update third --rate 5", "token rotate third", "token create other", "backup all"] {
+        let (printed, error) = alice.exits(1, line);
+        assert!(printed.is_empty() && error.contains("needs a quorum"), "{line}: {error}");
+    }
+    alice.exits(0, "backup all --consistency one");
     assert_eq!(read_statuses(&local, &[0], &[(&second, "k")]), [[401]]);
 
     local.succeeds("cluster down");
@@ -196,4 +201,28 @@ fn a_lost_cluster_gets_its_tokens_from_the_backup_but_no_other_cluster_does() {
     assert_eq!(status(&rehearsal, &shop, "k"), 401);
     rehearsal.succeeds(&format!("restore {backup} --with-tokens"));
     assert_eq!(status(&rehearsal, &shop, "k"), 200);
+}
+
+#[test]
+fn a_restore_revives_no_token_that_the_backup_or_this_machine_knows_as_revoked() {
+    let local = LocalTestCluster::started();
+    let [early, late, kept] = ["early", "late", "kept"].map(|name| local.succeeds(&format!("token create {name}")));
+    let statuses = || [&early, &late, &kept].map(|token| status(&local, token, "k"));
+    local.succeeds("backup before");
+
+    // This backup has another name for the cluster, and is the only copy of a revocation.
+    let (laptop, flags) = remote_home(&local);
+    fs::copy(local.dir().join("admin.token"), laptop.path().join("token")).unwrap();
+    let laptop = RemoteOperator(laptop);
+    laptop.exits(0, &format!("context add prod {flags}"));
+    laptop.exits(0, "token revoke early");
+    laptop.exits(0, &format!("backup {}", local.path("of-prod").display()));
+    delete_stores(&local);
+    local.succeeds("cluster up --restore-from of-prod");
+    assert_eq!(statuses(), [401, 200, 200]);
+
+    local.succeeds("token revoke late");
+    local.succeeds("cluster down --delete-data --yes");
+    local.succeeds(&format!("{} --restore-from before", local.first_up()));
+    assert_eq!(statuses(), [401, 401, 200]);
 }

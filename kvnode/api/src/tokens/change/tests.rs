@@ -312,3 +312,32 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_merge_adds_only_what_a_creation_could() {
+    let mut node = Copy::with_file(&[line("kvctl", "admin")]);
+    let copy_with = |version, token| TokenRegistry {
+        tokens: vec![StoredToken { version, token, created_by: None, line: None }],
+        ..TokenRegistry::default()
+    };
+    let hidden = token(crate::tokens::MACHINE_TOKENS[0], "admin");
+    let without_secret = TokenDefinition { hash: hash(""), ..token("empty", "admin") };
+    for (version, token) in [(1, hidden.clone()), (1, without_secret), (u64::MAX, token("frozen", "admin"))] {
+        let refusal = node.change(&TokenChange::Merge { registry: copy_with(version, token) });
+        assert!(matches!(refusal, Err(TokenRefusal::Invalid(_))), "{refusal:?}");
+    }
+
+    node.registry = copy_with(1, hidden.clone());
+    assert!(!node.accepted().contains_key(&hidden.hash), "release 0.9.0 has stored it");
+}
+
+#[test]
+fn the_backup_of_an_overfull_registry_restores() {
+    let mut full = Copy::with_file(&[line("kvctl", "admin")]);
+    full.change(&create("shop", "read")).unwrap();
+    full.registry.revoked.extend((0..22_000_u64).map(|number| format!("{number:016x}")));
+    assert_eq!(full.change(&create("more", "read")), Err(TokenRefusal::TooLarge));
+
+    let restore = TokenChange::Merge { registry: full.registry.clone() };
+    assert_eq!(Copy::with_file(&full.file).change(&restore).as_deref(), Ok("create shop"));
+}
