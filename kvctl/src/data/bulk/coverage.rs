@@ -12,7 +12,7 @@ use super::trial_puts;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 
-/// What the token must be allowed to do with a key.
+/// The access to a key that the token needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyAccess {
     Read,

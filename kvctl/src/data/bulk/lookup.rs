@@ -53,7 +53,7 @@ impl RecordLookup {
         self.fetch(key).await
     }
 
-    /// Fetches the page that starts at `key`.
+    /// Fetches a page that starts at `key`.
     async fn fetch(&mut self, key: &[u8]) -> Result<(), CommandError> {
         self.pages.seek(key);
         self.start = Some(key.to_vec());

@@ -1,8 +1,8 @@
 //! Operations on many keys: `pages` reads them, `sender` writes them in batches, `load` stores the keys of a restore
 //! or of an `import`, `planner` decides on each of them, `preview` is their dry run, and `source` opens their input.
-//! `preflight` finds what a cluster would refuse, and `coverage` the keys that the token covers, both with `trial_puts`.
-//! `lookup` reads the current values of given keys, and `undo` saves them before they are replaced. `part_file` is a
-//! backup or undo file while it is written, and `extension` reads its format from its name.
+//! `preflight` finds what a cluster would refuse, and `coverage` the keys that the token covers. Both send
+//! `trial_puts`. `lookup` reads the current values of given keys, and `undo` saves them before they are replaced.
+//! `part_file` is a backup or undo file while it is written, and `extension` reads its format from its name.
 //!
 //! Calls are retried while nodes restart or are overloaded, so a long command survives a rolling restart. The first
 //! call is not, so an unreachable cluster is reported at once.

@@ -1,4 +1,6 @@
 //! Asks a node whether it would accept puts, without changing a key.
+//!
+//! The puts are real requests, so they count against the token's rate, and a refusal appears in the audit log.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
