@@ -89,6 +89,10 @@ pub(crate) async fn check_entries(
     // The cluster may have a lower size limit. That matters only if it refuses the largest value that has passed.
     let (Some(client), Some((key, size))) = (client, &refusals.largest_valid) else { return Ok(refusals) };
     let may_write = check_role(session, client, mode).await?;
+    // So far, a dry run has checked only that the token may read the keys.
+    if may_write && mode == PreflightMode::DryRun {
+        coverage::check_entries(client, b"", entries, KeyAccess::Write).await?;
+    }
     if !may_write || accepts_size(client, key, *size).await? {
         return Ok(refusals);
     }

@@ -26,7 +26,7 @@ fn a_load_stores_all_keys_if_the_grants_together_cover_them_and_otherwise_none()
         let is_covered = KEYS.iter().all(may_write);
         let exit = if is_covered { 0 } else { 15 };
 
-        let dry_run_exit = if is_covered || grants.contains(&"read") { 0 } else { 15 };
+        let dry_run_exit = if is_covered || grants == ["read"] { 0 } else { 15 };
         local.exits(dry_run_exit, "kv import new.csv --token-file token --dry-run");
         local.exits(exit, &format!("kv import new.csv --token-file token --overwrite --yes --undo-file undo{chosen}"));
         assert!(holds_only(if is_covered { "new" } else { "old" }), "{grants:?}");
