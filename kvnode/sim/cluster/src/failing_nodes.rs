@@ -35,8 +35,8 @@ enum RequestKind {
 struct Streak {
     since: Instant,
     until: Instant,
-    /// Whether any of them was refused as `forgotten`.
-    has_refusal: bool,
+    /// When one of them was last refused as `forgotten`.
+    refused_at: Option<Instant>,
     /// A report that is wrong if a request which begins after this time fails too.
     doubted: Option<(Instant, String)>,
 }
@@ -83,12 +83,16 @@ pub(crate) fn record(
         Ok(..500) => {}
         Ok(504) if request.may_be_forgotten(sim) => {}
         _ => {
-            // Only a node that reaches a quorum refuses a write as forgotten. So the first refusal shows that the outage
-            // before it has ended, and health has its 30 s to report the refusals.
+            // Only a node that reaches a quorum refuses a write as forgotten. So a refusal after a time without any
+            // shows that an outage has ended, and health has its 30 s to report the refusals.
             let is_refusal = result.as_ref().is_ok_and(|response| response.body.contains("error:forgotten"));
-            let continues = |streak: &Streak| now <= streak.until + MAX_GAP && (streak.has_refusal || !is_refusal);
-            let first = Streak { since: now, until: now, has_refusal: is_refusal, doubted: None };
-            let streak = Streak { until: now, ..streaks.remove(&(node, kind)).filter(continues).unwrap_or(first) };
+            let is_recent = |at: Instant| now <= at + MAX_GAP;
+            let ends_outage = |streak: &Streak| is_refusal && !streak.refused_at.is_some_and(is_recent);
+            let earlier = streaks.remove(&(node, kind)).filter(|it| is_recent(it.until) && !ends_outage(it));
+
+            let mut streak = earlier.unwrap_or(Streak { since: now, until: now, refused_at: None, doubted: None });
+            streak.until = now;
+            streak.refused_at = is_refusal.then_some(now).or(streak.refused_at);
             if let Some((_, text)) = streak.doubted.as_ref().filter(|(reported_at, _)| *reported_at <= began) {
                 sim.fail(
                     Rule::Health,
