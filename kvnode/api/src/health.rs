@@ -61,8 +61,8 @@ pub struct NodeDetails {
 #[must_use]
 pub fn assess_with_details(facts: &Facts, details: &NodeDetails) -> HealthDocument {
     let NodeDetails { slowness: measured, credentials, failures, is_closed } = details;
-    let (mut availability, next_failure) =
-        quorums::assess_availability(&failures::facts_for_availability(facts, failures));
+    let availability_facts = failures::facts_for_availability(facts, failures);
+    let (mut availability, next_failure) = quorums::assess_availability(&availability_facts);
     // A node keeps only its first condition of each kind, so the more serious sources come first.
     let mut conditions = failures::store_conditions(facts, failures);
     conditions.extend(without_repeats(nodes::conditions(facts), &conditions));
@@ -99,7 +99,7 @@ pub fn assess_with_details(facts: &Facts, details: &NodeDetails) -> HealthDocume
     } else if failures::lock_out_clients(facts, failures) {
         "requests fail through every node".clone_into(&mut availability.summary);
         Verdict::Unavailable
-    } else if has_failing_requests {
+    } else if has_failing_requests || !quorums::has_connected_quorums(&availability_facts) {
         // The usual summary claims that writes continue, but the nodes without failures may just have no requests.
         "every partition has a quorum of running replicas".clone_into(&mut availability.summary);
         Verdict::Degraded

@@ -50,6 +50,20 @@ pub(super) fn assess_availability(facts: &Facts) -> (Availability, NextFailure) 
     (availability, assess_next_failure(&readable, &writable, quorum))
 }
 
+/// Whether every partition has a writable replica that is connected to enough others for a quorum. Replicas that all
+/// respond to the observer may still not reach each other.
+pub(super) fn has_connected_quorums(facts: &Facts) -> bool {
+    let quorum = Consistency::Quorum.required(facts.replicas);
+    let has_lost =
+        |from: &Member, to: &Member| from.report().is_some_and(|report| report.disconnected.contains(&to.id));
+    let are_connected = |one: &Member, other: &Member| !has_lost(one, other) && !has_lost(other, one);
+
+    usable_by_partition(facts, Member::accepts_values).iter().all(|replicas| {
+        let count_connected = |holder| replicas.iter().filter(|[other, _]| are_connected(holder, other)).count();
+        replicas.iter().any(|[holder, _]| count_connected(holder) >= quorum)
+    })
+}
+
 /// The number of complete, reachable replicas of each partition, without the rest of an assessment.
 #[must_use]
 pub fn usable_replicas(facts: &Facts) -> Vec<usize> {

@@ -95,6 +95,28 @@ fn missing_nodes_degrade_and_then_stop_the_cluster() {
 }
 
 #[test]
+fn writes_are_said_to_continue_only_if_two_running_replicas_are_connected() {
+    let links = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
+    for down in [None, Some(0), Some(1), Some(2)] {
+        for chosen in 1..1 << links.len() {
+            let broken = Vec::from_iter((0..links.len()).filter(|at| chosen >> at & 1 == 1).map(|at| links[at]));
+            let health = describe_health(|it| {
+                for &(from, to) in &broken {
+                    let id = it.members[to].id.clone();
+                    report_mut(it, from).disconnected.push(id);
+                }
+                down.into_iter().for_each(|member| kill(it, member));
+            });
+
+            let works = |&(from, to): &(usize, usize)| {
+                down != Some(from) && down != Some(to) && !broken.contains(&(from, to)) && !broken.contains(&(to, from))
+            };
+            assert_eq!(health.contains("writes continue"), links.iter().any(works), "{down:?} {broken:?}: {health}");
+        }
+    }
+}
+
+#[test]
 fn slow_nodes_are_named() {
     let assessed = |facts: &Facts, observers: &[&str], slowness: &Slowness| {
         let measured = observers.iter().map(|name| (format!("id of {name}"), slowness.clone())).collect();
