@@ -171,9 +171,7 @@ pub(super) async fn load(
     let keys = verified.selection.keys;
     // The common prefix is `None` only if there are no keys to restore, which needs no permission.
     if let Some(common_prefix) = common_prefix {
-        coverage::check_entries(&client, common_prefix, &mut entries, KeyAccess::Write)
-            .await
-            .map_err(suggest_prefix)?;
+        coverage::check(&client, common_prefix, &mut entries, KeyAccess::Write).await.map_err(suggest_prefix)?;
     }
 
     if options.overwrite {
@@ -229,15 +227,16 @@ async fn dry_run(
     overwrite: bool,
 ) -> Result<Option<LoadPreview>, CommandError> {
     let client = preflight::dry_run_client(session, common_prefix, entries).await.map_err(suggest_prefix)?;
+    let prefix = common_prefix.unwrap_or_default();
     let refusals =
-        preflight::check_entries(session, client.as_ref(), entries, preflight::PreflightMode::DryRun).await?;
+        preflight::check_entries(session, client.as_ref(), prefix, entries, preflight::PreflightMode::DryRun).await?;
     if refusals.count > 0 {
         let message = format!("the cluster would refuse to store {}", pluralize(refusals.count, "key"));
         let error = refusals.examples.iter().fold(CommandError::failed(message), CommandError::hint);
         return Err(error.hint("the backup is intact, and a restore would store its other keys"));
     }
 
-    Ok(preview::compare(session, client, common_prefix.unwrap_or_default(), overwrite, entries).await)
+    Ok(preview::compare(session, client, prefix, overwrite, entries).await)
 }
 
 fn suggest_prefix(error: CommandError) -> CommandError {

@@ -20,7 +20,7 @@ pub(crate) enum KeyAccess {
 }
 
 /// Checks that the cluster responds, and that the token's grants together cover the entries, which share `prefix`.
-pub(crate) async fn check_entries(
+pub(crate) async fn check(
     client: &Client,
     prefix: &[u8],
     entries: &mut dyn EntrySource,

@@ -15,6 +15,7 @@ use kvclient::line::Line;
 
 use super::coverage::{self, KeyAccess};
 use super::load::{EntrySource, LoadCounts, LoadOptions, load_entries, salvage_hint};
+use super::preflight::PreflightMode;
 use super::preview::{self, LoadPreview};
 use super::source::{open_stream, read_error, temp_file, temp_file_error};
 use super::{preflight, undo};
@@ -62,28 +63,28 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
         session.ui.note(format!("{duplicates} entries are skipped, because a later entry has the same key"));
     }
     let prefix = report.selection.common_prefix();
+    let common_prefix = prefix.unwrap_or_default();
 
     if options.dry_run {
         let client = preflight::dry_run_client(session, prefix, &mut staged).await?;
         let refusals =
-            preflight::check_entries(session, client.as_ref(), &mut staged, preflight::PreflightMode::DryRun).await?;
+            preflight::check_entries(session, client.as_ref(), common_prefix, &mut staged, PreflightMode::DryRun)
+                .await?;
         refuse_unstorable(from, &refusals)?;
-        let preview =
-            preview::compare(session, client, prefix.unwrap_or_default(), options.overwrite, &mut staged).await;
+        let preview = preview::compare(session, client, common_prefix, options.overwrite, &mut staged).await;
         return Ok(ImportOutcome::Checked(total, preview));
     }
 
     let client = super::client(session)?;
     // The keys have a common prefix, possibly an empty one, unless there are no keys at all.
     if let Some(prefix) = prefix {
-        coverage::check_entries(&client, prefix, &mut staged, KeyAccess::Write).await?;
+        coverage::check(&client, prefix, &mut staged, KeyAccess::Write).await?;
     }
     let refusals =
-        preflight::check_entries(session, Some(&client), &mut staged, preflight::PreflightMode::RealRun).await?;
+        preflight::check_entries(session, Some(&client), common_prefix, &mut staged, PreflightMode::RealRun).await?;
     refuse_unstorable(from, &refusals)?;
 
-    let load_options =
-        LoadOptions { total, prefix: prefix.unwrap_or_default(), overwrite: options.overwrite, undo_file };
+    let load_options = LoadOptions { total, prefix: common_prefix, overwrite: options.overwrite, undo_file };
     load_entries(session, client, &mut staged, &load_options).await.map(ImportOutcome::Stored)
 }
 

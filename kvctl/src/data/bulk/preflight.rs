@@ -57,7 +57,7 @@ pub(crate) async fn dry_run_client(
     // A file without keys has no prefix to check against the token's scope.
     let Some(prefix) = prefix else { return Ok(Some(client)) };
 
-    match coverage::check_entries(&client, prefix, entries, KeyAccess::Read).await {
+    match coverage::check(&client, prefix, entries, KeyAccess::Read).await {
         Ok(()) => Ok(Some(client)),
         Err(error) if error.exit() == Exit::Credentials => Err(error),
         Err(error) => {
@@ -77,10 +77,12 @@ pub(crate) struct RefusedEntries {
     largest_valid: Option<(String, usize)>,
 }
 
-/// Checks the token's role and all entries. Without a client that may write, the highest size limit is assumed.
+/// Checks the token's role and all entries, which share `prefix`. Without a client that may write, the highest size
+/// limit is assumed.
 pub(crate) async fn check_entries(
     session: &Session,
     client: Option<&Client>,
+    prefix: &[u8],
     entries: &mut dyn EntrySource,
     mode: PreflightMode,
 ) -> Result<RefusedEntries, CommandError> {
@@ -91,7 +93,7 @@ pub(crate) async fn check_entries(
     let may_write = check_role(session, client, mode).await?;
     // So far, a dry run has checked only that the token may read the keys.
     if may_write && mode == PreflightMode::DryRun {
-        coverage::check_entries(client, b"", entries, KeyAccess::Write).await?;
+        coverage::check(client, prefix, entries, KeyAccess::Write).await?;
     }
     if !may_write || accepts_size(client, key, *size).await? {
         return Ok(refusals);

@@ -136,9 +136,8 @@ fn check_operations<S: NodeService>(
         return Err(ApiError::new(INVALID_BODY, detail));
     }
 
-    let is_read_only = operations.iter().all(|operation| matches!(operation, BatchOperation::Get { .. }));
     // A token that was revoked while the body arrived writes nothing.
-    if !is_read_only {
+    if operations.iter().any(scope::is_write) {
         api.shared.access.require(Role::Write, &parts.headers)?;
     }
     Ok(())

@@ -102,20 +102,25 @@ pub(super) fn keep_role(action: ApiAction, parts: &mut Parts, role: Role) {
 
 /// Rejects a batch if the token's role or grants do not cover one of its operations.
 pub(super) fn check_batch(parts: &Parts, operations: &[BatchOperation]) -> Result<(), ApiError> {
-    let writes = || operations.iter().any(|operation| !matches!(operation, BatchOperation::Get { .. }));
-    if let Some(ReadOnlyRole(held)) = parts.extensions.get().filter(|_| writes()) {
+    if let Some(ReadOnlyRole(held)) = parts.extensions.get()
+        && operations.iter().any(is_write)
+    {
         return Err(auth::forbidden(Role::Write, *held));
     }
 
     let Some(TokenGrants(grants)) = parts.extensions.get() else { return Ok(()) };
     for operation in operations {
-        let role = if matches!(operation, BatchOperation::Get { .. }) { Role::Read } else { Role::Write };
+        let role = if is_write(operation) { Role::Write } else { Role::Read };
         // An invalid key fails only its own operation, as in any batch.
         if kv::parse_key(operation_key(operation)).is_ok_and(|key| !allows_key(grants, role, key.as_bytes())) {
             return Err(outside_prefix_error(grants, role));
         }
     }
     Ok(())
+}
+
+pub(super) fn is_write(operation: &BatchOperation) -> bool {
+    !matches!(operation, BatchOperation::Get { .. })
 }
 
 pub(super) fn operation_key(operation: &BatchOperation) -> &str {
