@@ -262,6 +262,6 @@ mod tests {
 
         let _still_open = register(1);
         drop(first);
-        assert_eq!(sign_for(2), ProcessLiveness::Connected, "an answer counts only while its connection is open");
+        assert_eq!(sign_for(2), ProcessLiveness::Connected, "a response counts only while its connection is open");
     }
 }

@@ -14,7 +14,7 @@ use crate::key_text;
 pub const MAX_GRANTS: usize = 16;
 /// The longest prefix, percent-encoded. A token's line must fit into one parameter in AWS, which has 4 KiB.
 const MAX_ENCODED_PREFIX_BYTES: usize = 3 * Key::MAX_BYTES;
-/// What stands between a role and its prefix.
+/// The characters that separate a role from its prefix.
 const SEPARATORS: [char; 2] = [':', '='];
 
 /// A role on the keys with a prefix.

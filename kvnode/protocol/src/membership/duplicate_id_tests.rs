@@ -99,7 +99,7 @@ impl World {
         }
     }
 
-    /// Simulates a host failure: one last answer is in flight, and peers see an open connection for a long time.
+    /// Simulates a host failure: one last response is in flight, and peers see an open connection for a long time.
     fn crash(&mut self, index: usize) {
         let running = self.running.remove(index);
         self.crashed.push((self.now + 1, self.time(), running));
@@ -249,7 +249,7 @@ fn only_one_of_two_simultaneous_starts_serves() {
 }
 
 #[test]
-fn an_answer_retransmitted_after_a_kill_does_not_stop_the_restarted_node() {
+fn a_response_retransmitted_after_a_kill_does_not_stop_the_restarted_node() {
     for delay in 0..CLAIM_TIMEOUT_STEPS {
         let mut world = World::new();
         world.start(0, ALL_PEERS);
@@ -259,10 +259,10 @@ fn an_answer_retransmitted_after_a_kill_does_not_stop_the_restarted_node() {
         world.peers[0].greeted(now, ID, killed);
         world.start(0, ALL_PEERS);
         (0..delay).for_each(|_| world.step());
-        // One of them delivers the answer to a challenge from before the kill.
+        // One of them delivers the response to a challenge from before the kill.
         world.peers[0].answered(now, ID, killed.writer);
         world.wait(8);
-        assert_eq!(world.serving(), [0], "the answer arrived {delay} steps after the restart");
+        assert_eq!(world.serving(), [0], "the response arrived {delay} steps after the restart");
     }
 }
 

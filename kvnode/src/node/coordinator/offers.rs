@@ -122,7 +122,7 @@ mod tests {
         assert_eq!([2999, 3100].map(offers_at), [false, true]);
     }
 
-    /// For three seconds, peers write 100 000 keys a second, while this node offers keys that nobody else writes.
+    /// Peers write 100 000 keys a second for three seconds, while this node offers other keys.
     #[test]
     fn no_busy_key_is_forgotten_under_load_and_most_quiet_ones_are_offered() {
         const WRITES_PER_SECOND: u32 = 100_000;
