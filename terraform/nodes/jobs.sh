@@ -93,7 +93,8 @@ scrape() {
     ensure_token
     for ((tries = 0; tries < 25; tries++)); do
         status=$(get /metrics)
-        [ "$status" = 401 ] || break
+        # A node that has started with an empty store answers an unknown token with 503.
+        [[ $status == 401 || $status == 503 ]] || break
         ((tries > 0)) || systemctl reload kvnode.service
         sleep 0.2
     done

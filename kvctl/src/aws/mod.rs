@@ -31,6 +31,7 @@ pub(crate) use engine::terraform::preview::plan as terraform_preview;
 pub(crate) use infra::provider::aws::configured_region;
 pub(crate) use list::{clusters, discover};
 pub(crate) use nodes::access::open as open_access;
+pub(crate) use nodes::api_call::call_any_node;
 pub(crate) use nodes::credentials::CredentialDelivery;
 pub(crate) use nodes::logs::logs;
 pub(crate) use nodes::prometheus::open as open_prometheus;

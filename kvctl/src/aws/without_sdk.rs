@@ -177,6 +177,15 @@ pub(crate) async fn open_access(_: &Session, _: ApiAccess<'_>) -> Result<Option<
     Ok(None)
 }
 
+pub(crate) async fn call_any_node<T>(
+    _: &Session,
+    _: &AwsTarget,
+    _: &str,
+    _: Option<Vec<u8>>,
+) -> Result<T, CommandError> {
+    Err(unavailable())
+}
+
 /// An uninhabited stub for credential delivery to AWS nodes.
 pub(crate) struct CredentialDelivery<'a>(Infallible, PhantomData<&'a ()>);
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use kvnode_api::credentials::TOKENS;
-use kvnode_api::tokens::{Entry, KVCTL_TOKEN, PLAYBOOKS_TOKEN, PREVIOUS_SUFFIX, StoredToken, TokenListDocument};
+use kvnode_api::tokens::{Entry, StoredToken, TokenListDocument, TokenOwner};
 
 use super::control::credentials;
 use super::control::ssh::Ssh;
@@ -52,9 +52,6 @@ pub(super) async fn compare_tokens(session: &Session, target: &HostsTarget) -> R
     let Ok(clients) = NodeClients::new(&target.dir, target.hosts.topology()) else { return Ok(()) };
     let expected = ExpectedCredentials { dir: &target.dir, files: &[TOKENS], running: &[], is_rotation: false };
     let unconfirmed = expected.find_unconfirmed(fetch_metrics(clients.all()).await);
-    if unconfirmed.is_empty() {
-        secrets::mark_undelivered_tokens(&target.dir, false)?;
-    }
     let stale_nodes = unconfirmed.iter().filter(|(_, why)| matches!(why, Unconfirmed::Stale(_)));
     let stale_nodes: Vec<&str> = stale_nodes.map(|(node, _)| node.as_str()).collect();
     if stale_nodes.is_empty() {
@@ -89,11 +86,9 @@ fn drop_unknown_tokens(
 ) -> Result<(), CommandError> {
     let on_nodes = || listings.iter().flat_map(|listing| &listing.tokens);
     let is_revoked = |entry: &Entry| listings.iter().any(|listing| listing.registry.is_revoked(entry.hash));
-    let is_known = |entry: &Entry| {
-        secrets::has_undelivered_tokens(&target.dir)
-            || [KVCTL_TOKEN, PLAYBOOKS_TOKEN].contains(&entry.owner().trim_end_matches(PREVIOUS_SUFFIX))
-            || on_nodes().any(|stored| stored.token.hash == entry.hash)
-    };
+    let in_file = secrets::read_token_file(&target.dir)?.accepted();
+    let system = || in_file.iter().filter(|stored| stored.owner == TokenOwner::System);
+    let is_known = |entry: &Entry| system().chain(on_nodes()).any(|stored| stored.token.hash == entry.hash);
     let (kept, dropped): (Vec<_>, Vec<_>) = secrets::read_tokens(&target.dir)?.into_iter().partition(is_known);
     secrets::write_tokens(&target.dir, &kept)?;
 

@@ -98,7 +98,7 @@ impl TokenFileWriter {
 }
 
 fn file_text(entries: &[Entry]) -> String {
-    Tokens::new(entries.to_vec(), TokenRegistry::default()).to_text()
+    Tokens::new(entries.to_vec(), TokenRegistry::default()).to_text() + tokens::CHART_MARK
 }
 
 /// Returns the entries that replace `stored` at `now`, in seconds since 1970. Each token's newest comes first.

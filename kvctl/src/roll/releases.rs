@@ -72,9 +72,13 @@ pub(crate) fn refuse_old_nodes<'a>(running: impl IntoIterator<Item = (&'a str, &
     Err(CommandError::new(Exit::Refused, message).hint("nothing was changed").hint(step))
 }
 
-/// Whether nodes of this version know only the lines of their token file.
-pub(crate) fn lacks_token_registry(version: &str) -> bool {
-    ReleaseSeries::parse(version).is_some_and(|series| series <= ReleaseSeries { major: 0, minor: 8 })
+/// Returns the running members that would treat each secret of a token as a token of its own.
+pub(crate) fn find_members_without_token_ids(members: &[NodeDocument]) -> Vec<&str> {
+    let lacks_ids = |node: &&NodeDocument| {
+        let is_old = ReleaseSeries::parse(&node.version).is_some_and(|series| series <= OLDEST_RELEASE);
+        is_old && !matches!(node.state, NodeState::Dead | NodeState::Left)
+    };
+    members.iter().filter(lacks_ids).map(|node| node.name.as_str()).collect()
 }
 
 /// Like [`refuse_old_nodes`], for a node's list of members. Those that are down may start with another release.

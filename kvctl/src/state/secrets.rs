@@ -24,7 +24,6 @@ use crate::state::{self, ClusterDir, check_private, read_bounded};
 
 /// Maximum size of a secret, the same as in the daemon. A thousand tokens take 100 KiB, or more with long prefixes.
 pub(crate) const MAX_SECRET_BYTES: u64 = 1 << 20;
-const UNDELIVERED_TOKENS_FILE: &str = "tokens-undelivered";
 pub(crate) const LOST_ADMIN_TOKEN_HINT: &str =
     "restore the file from a copy, or replace the lost token: kvctl token rotate --end-old";
 
@@ -336,21 +335,6 @@ pub(crate) fn write_tokens(dir: &ClusterDir, entries: &[Entry]) -> Result<(), Er
 /// Whether the token file has the form of release 0.8.0.
 pub(crate) fn has_marked_token_lines(dir: &ClusterDir) -> bool {
     read_text(&dir.tokens_file()).ok().flatten().is_some_and(|text| tokens::has_marked_lines(&text))
-}
-
-/// Whether the token file may have new lines that no node has received yet.
-pub(crate) fn has_undelivered_tokens(dir: &ClusterDir) -> bool {
-    dir.root().join(UNDELIVERED_TOKENS_FILE).exists()
-}
-
-pub(crate) fn mark_undelivered_tokens(dir: &ClusterDir, is_undelivered: bool) -> Result<(), Error> {
-    let path = dir.root().join(UNDELIVERED_TOKENS_FILE);
-    if is_undelivered {
-        write_private(&path, b"")?;
-    } else if path.exists() {
-        std::fs::remove_file(&path).map_err(|source| state::Error::Io { action: "remove", path, source })?;
-    }
-    Ok(())
 }
 
 /// Replaces the token file. Nodes use it after their next reload.

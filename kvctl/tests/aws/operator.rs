@@ -169,7 +169,7 @@ fn status_doctor_and_the_audit_log_come_from_the_nodes() {
     bed.kvctl("token create app").exits(0);
     let run = bed.kvctl("logs --audit -n 1000");
     assert!(run.stdout.lines().all(|line| line.contains(" audit action=")), "{run}");
-    assert_output(run, 0, &["action=token-add detail=app (read)", "action=lease"]);
+    assert_output(run, 0, &["create app (read)", "action=lease"]);
     bed.assert_nothing_denied();
     bed.client().reset();
 }
@@ -261,7 +261,7 @@ fn token_cert_and_log_commands_work_without_restart() {
     // The extra parameters of a split token list do not count as drift.
     bed.kvctl("cluster plan").exits(0);
 
-    // Without the plugin, a revocation travels in the file. A failed delivery is reported, and the next `up` completes it.
+    // Without the plugin and Run Command, a revocation travels in the file. A failed delivery is reported, and the next `up` completes it.
     bed.client().configure(&json!({ "denied": ["ssm:SendCommand"] }));
     let run = bed.kvctl("token revoke app999");
     run.exits(14);

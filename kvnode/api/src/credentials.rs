@@ -3,7 +3,7 @@
 //! Nodes exchange it for the health model. kvctl compares the fingerprints with those of its own files, to learn when a
 //! change is in force.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -45,6 +45,12 @@ pub struct CredentialReport {
     /// The expiry of every token, by name. It is too large to send, so each node assesses its own list.
     #[serde(skip)]
     pub token_expiries: BTreeMap<String, Option<u64>>,
+    /// The names among them that a file declares.
+    #[serde(skip)]
+    pub declared_tokens: BTreeSet<String>,
+    /// The size of the node's copy of the token registry.
+    #[serde(skip)]
+    pub token_registry_bytes: usize,
 }
 
 /// Identifies the text of a file without revealing it. White space is ignored, because delivery may change it.

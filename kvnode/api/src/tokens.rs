@@ -32,7 +32,7 @@ pub use self::change::{
 };
 pub use self::documents::{TokenChangeDocument, TokenListDocument, TokenNodes, TokenUse};
 pub use self::grants::{Grant, MAX_GRANTS, allows, allows_key, check_grants, find_prefix_mistake};
-pub use self::registry::{MAX_REGISTRY_BYTES, StoredToken, TokenDefinition, TokenRegistry};
+pub use self::registry::{MAX_REGISTRY_BYTES, StoredToken, TokenDefinition, TokenOwner, TokenRegistry};
 pub use self::terms::{EXPIRY_NOTICE, MAX_RATE, Terms, parse_date, parse_expiry, parse_pacing, parse_rate};
 use super::key_text;
 
@@ -70,6 +70,10 @@ pub fn has_closed_start_mark(text: &str) -> bool {
     text.lines().any(|line| line.trim() == CLOSED_START_MARK.trim())
 }
 
+/// The line that makes all tokens of a file the system's. A comment, because release 0.9.0 refuses an unknown term.
+#[doc(hidden)]
+pub const CHART_MARK: &str = "# the Helm chart owns these tokens\n";
+
 /// The tokens that scripts on an AWS instance add to its own file: for kvctl's commands, and for scheduled jobs.
 #[doc(hidden)]
 pub const MACHINE_TOKENS: [&str; 2] = ["root-of-this-machine", "jobs-of-this-machine"];
@@ -83,7 +87,7 @@ pub const PLAYBOOKS_TOKEN: &str = "playbooks";
 #[doc(hidden)]
 pub const PROMETHEUS_TOKEN: &str = "prometheus-on-nodes";
 
-/// The suffix that a rotation adds to the old token's name.
+/// The suffix that names a token's older secret.
 #[doc(hidden)]
 pub const PREVIOUS_SUFFIX: &str = ".previous";
 
@@ -335,6 +339,7 @@ pub struct Tokens {
     entries: Vec<Entry>,
     /// kvctl's copy of what the cluster keeps. Other files have none.
     registry: TokenRegistry,
+    has_chart_mark: bool,
 }
 
 impl Tokens {
@@ -342,7 +347,7 @@ impl Tokens {
     #[must_use]
     pub fn new(mut entries: Vec<Entry>, registry: TokenRegistry) -> Self {
         entries.retain(|entry| !registry.is_revoked(entry.hash));
-        Self { entries, registry }
+        Self { entries, registry, has_chart_mark: false }
     }
 
     /// Parses a token file. One invalid line rejects the whole file.
@@ -353,6 +358,7 @@ impl Tokens {
         for (content, line) in text.lines().map(str::trim).zip(1..) {
             let content = if has_markers { strip_markers(content) } else { content };
             if content.is_empty() || content.starts_with('#') {
+                file.has_chart_mark |= content == CHART_MARK.trim();
                 file.registry.read_comment(content).map_err(|reason| ParseError { line, reason })?;
                 continue;
             }
@@ -377,7 +383,8 @@ impl Tokens {
     #[must_use]
     pub fn to_text(&self) -> String {
         let lines: String = self.entries.iter().map(|entry| format!("{}\n", entry.line())).collect();
-        format!("{HEADER}{lines}{}", self.registry.to_lines())
+        let mark = if self.has_chart_mark { CHART_MARK } else { "" };
+        format!("{HEADER}{mark}{lines}{}", self.registry.to_lines())
     }
 
     /// The entries, in the order of the file.
@@ -395,7 +402,15 @@ impl Tokens {
     /// Returns the tokens that a node accepts if it knows only this file.
     #[must_use]
     pub fn accepted(&self) -> Vec<StoredToken> {
-        self.registry.with_file(&self.entries)
+        self.accepted_with(&self.registry)
+    }
+
+    /// Returns the tokens that a node accepts if it has this file and this copy of the registry.
+    #[must_use]
+    pub fn accepted_with(&self, registry: &TokenRegistry) -> Vec<StoredToken> {
+        let mut accepted = registry.with_file(&self.entries);
+        registry::assign_lines_to_system(&mut accepted, |_| self.has_chart_mark);
+        accepted
     }
 
     /// Returns the line of a token.
@@ -415,6 +430,17 @@ fn is_prefix_token_line(rest: &str) -> bool {
 /// Whether a comment has the hash of a token as its third word.
 fn has_hash(rest: &str) -> bool {
     rest.split_ascii_whitespace().nth(2).and_then(TokenHash::from_hex).is_some()
+}
+
+/// Returns the command that makes a token's next secret.
+#[doc(hidden)]
+#[must_use]
+pub fn format_rotation_command(name: &str, is_declared: bool) -> String {
+    if is_declared {
+        format!("kvctl token generate {name} --expires 90d --out {name}.new.token")
+    } else {
+        format!("kvctl token rotate {name} --expires 90d")
+    }
 }
 
 /// Whether a text is a valid token name, without a key prefix.

@@ -68,6 +68,7 @@ kinds! {
     STORE_FAILED = "store-failed", SERVICE_UNAVAILABLE, "Storage failed on too many replicas";
     NODE_UNREACHABLE = "node-unreachable", SERVICE_UNAVAILABLE, "The named node cannot be reached";
     NO_RING = "no-ring", SERVICE_UNAVAILABLE, "The node has not joined a ring yet";
+    TOKENS_INCOMPLETE = "tokens-incomplete", SERVICE_UNAVAILABLE, "The node has not learned the cluster's tokens yet";
     RESTORING = "restoring", SERVICE_UNAVAILABLE, "The cluster is being restored";
     RING_CHANGED = "ring-changed", SERVICE_UNAVAILABLE, "The ring changed during the request";
     WRONG_CLOCK = "wrong-clock", SERVICE_UNAVAILABLE, "The node's clock is wrong";

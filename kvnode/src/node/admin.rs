@@ -311,8 +311,6 @@ pub(crate) struct RepairView {
 #[derive(Debug)]
 pub(crate) enum TokenChangeError {
     Refused(kvnode_api::tokens::TokenRefusal),
-    /// These nodes know only their token files.
-    OldNodes(Vec<String>),
     /// Without these nodes, there is no quorum.
     NoQuorum(Vec<String>),
     /// The peers' copies show that the caller is no valid admin any more.

@@ -91,6 +91,7 @@ impl Node {
         let state = &self.groups.tokens;
         state.set_file(file);
         self.groups.parts.tasks.spawn("tokens", tokens::exchange::run(Arc::clone(state)));
+        self.groups.parts.tasks.spawn("first tokens", tokens::exchange::complete_copy(Arc::clone(state)));
         Arc::clone(&state.accepted)
     }
 
@@ -249,6 +250,10 @@ impl NodeService for Node {
         caller: Option<TokenHash>,
     ) -> Result<TokenChangeDocument, TokenChangeError> {
         tokens::change::execute(&self.groups.tokens, &change, caller).await
+    }
+
+    fn knows_tokens(&self) -> bool {
+        self.groups.tokens.is_complete()
     }
 
     fn token_registry(&self) -> TokenRegistry {

@@ -41,4 +41,6 @@ pub(crate) struct NodeParts {
     pub gossip: GossipHandle,
     pub metrics: Metrics,
     pub tasks: Tasks,
+    /// Whether authentication is on.
+    pub uses_tokens: bool,
 }

@@ -123,6 +123,8 @@ pub(crate) trait NodeService: Clone + Send + Sync + 'static {
         change: TokenChange,
         caller: Option<TokenHash>,
     ) -> impl Future<Output = Result<TokenChangeDocument, TokenChangeError>> + Send;
+    /// False while this node has started with an empty store, and has not merged the tokens of a quorum since.
+    fn knows_tokens(&self) -> bool;
     /// Returns this node's copy of the tokens that the cluster keeps.
     fn token_registry(&self) -> TokenRegistry;
     /// Like [`Self::token_registry`], after merging the copies of a quorum.

@@ -78,6 +78,7 @@ pub(super) async fn build_node_parts(number: u32, zone: &str, ca: &TestCa) -> No
     };
     let local = Arc::new(LocalIdentity::without_store(PeerIdentity { name: name.clone(), id }, None));
     NodeParts {
+        uses_tokens: false,
         id,
         writer: 1,
         storage: Storage::open(storage::StorageConfig::in_memory(MemoryStore::new())).expect("opens"),

@@ -185,6 +185,7 @@ pub(super) fn node(inputs: NodeStart<'_>) -> Result<(Node, GossipHandle), Error>
         gossip: gossip.clone(),
         metrics: Metrics::new(),
         tasks,
+        uses_tokens: inputs.config.authentication == config::Authentication::Tokens,
     };
     Ok((Node::start(parts, capacity)?, gossip))
 }

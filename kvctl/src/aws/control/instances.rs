@@ -174,6 +174,38 @@ impl<'a> InstanceList<'a> {
         metrics
     }
 
+    /// Sends a request to one running node after another, until one does not answer 503. Returns the status and body of
+    /// the last response, or why no node has responded.
+    pub(crate) async fn call_any_node(
+        &self,
+        path: &str,
+        body: Option<Vec<u8>>,
+    ) -> Result<(u16, Vec<u8>), Vec<(NodeName, InstanceError)>> {
+        let request = [if body.is_some() { AgentRequest::post(path, body) } else { AgentRequest::get(path) }];
+        let (mut last, mut failures, mut has_left_token) = (None, Vec::new(), false);
+        for node in &self.running {
+            let report = self.agents().send_requests([node], &request, "kvctl: API request").await.remove(node);
+            let report = report.unwrap_or(Err(AgentError::NoInstance));
+            has_left_token |= report.is_ok();
+            match report.map(|mut report| report.responses.pop()) {
+                Ok(Some(response)) if response.status != 0 => last = Some((response.status, response.body)),
+                Ok(silence) => {
+                    let why = silence.map(|response| response.text()).unwrap_or_default();
+                    failures.push((node.clone(), InstanceError { why, agentless: false }));
+                }
+                Err(error) => failures.push((node.clone(), InstanceError::from(&error))),
+            }
+            if last.as_ref().is_some_and(|(status, _)| *status != 503) {
+                break;
+            }
+        }
+
+        if has_left_token {
+            self.agents().clean_up().await;
+        }
+        last.ok_or(failures)
+    }
+
     /// Like [`Self::journals`], but only lines that contain `text`. The instances search their whole journals.
     pub(crate) async fn search_journals(
         &self,

@@ -75,11 +75,14 @@ request() {
     fi
 }
 
+# A node that has started with an empty store answers an unknown token with 503.
+is_token_unknown() { [ "$STATUS" = 401 ] || { [ "$STATUS" = 503 ] && grep -q ':tokens-incomplete"' "$WORK/body"; }; }
+
 # A node reads its tokens a moment after it was told to.
 request_as_root() {
     local tries=0
     request "$@"
-    while [ "$STATUS" = 401 ] && ((tries < 25)); do
+    while is_token_unknown && ((tries < 25)); do
         if ((tries == 0)); then admit; fi
         tries=$((tries + 1))
         sleep 0.2

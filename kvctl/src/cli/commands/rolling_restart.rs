@@ -162,9 +162,6 @@ pub(crate) async fn run(session: &Session, target: &Target, args: &RollingRestar
         patch: args.patch.patch(),
         obstacle: None,
     };
-    if let Some(binary) = &options.change.program {
-        token_copies::prepare_rollback(session, target, binary, args.dry_run).await?;
-    }
     let exit = dispatch::rolling_restart(session, target, &options).await?;
     if options.change.program.is_some() && exit == Exit::Ok && !args.dry_run {
         Box::pin(token_copies::refresh_state_without_tunnel(session, target)).await;

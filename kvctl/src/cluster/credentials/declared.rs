@@ -71,13 +71,19 @@ impl DeclaredTokens {
         store: &TokenStore,
         show: impl FnOnce(&TokenDifferences) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
-        let differences = self.compare_with(store)?;
+        let expected = store.preview(&self.0)?;
+        let differences = TokenDifferences::new(&store.listing, &expected.effects);
         if !differences.has_changes() {
-            store.save_copy(session, &store.listing.registry).await;
+            // The file takes over tokens that have no owner yet. That can wait, and must not stop an upgrade.
+            let can_take_over = !expected.delta.is_empty() && store.require_upgraded_nodes(session).await.is_ok();
+            if !can_take_over || store.change(session, &self.0).await.is_err() {
+                store.save_copy(session, &store.listing.registry).await;
+            }
             return show(&differences);
         }
 
-        let applied = store.change(session, &self.0, &|| Ok(())).await?;
+        store.require_upgraded_nodes(session).await?;
+        let applied = store.change(session, &self.0).await?;
         show(&TokenDifferences::new(&store.listing, &applied.effects))?;
         session.ui.note(describe_nodes(&applied.nodes));
         require_quorum(&applied)

@@ -163,7 +163,9 @@ fn clients_with_token(
 
 /// Whether a node accepts the client's token. A node that is down counts, because it loads the token at startup.
 async fn accepts_token(client: &Client) -> bool {
-    let refused = |error: kvclient::Error| error.problem().is_some_and(|problem| problem.status == 401);
+    let refused = |error: kvclient::Error| {
+        error.problem().is_some_and(|problem| problem.status == 401 || problem.kind.ends_with(":tokens-incomplete"))
+    };
     !client.nodes().await.is_err_and(refused)
 }
 

@@ -1,16 +1,17 @@
-//! Reads and changes a cluster's tokens through the API, or through the state directory if the nodes cannot do it.
+//! Reads and changes a cluster's tokens through the API. If no node responds, it reads the state directory's copy, and
+//! writes revocations to it.
 //!
-//! That is the case while none responds, while one runs release 0.8.0, and if kvctl has lost its own token. After a
-//! change through the API, the state directory gets a copy, so that the tokens outlast the loss of all volumes.
+//! After a change through the API, the state directory gets a copy, so that the tokens outlast the loss of all volumes.
 
 use std::any::Any;
 use std::time::Duration;
 
 use kvclient::Client;
 use kvnode_api::tokens::{
-    TokenChange, TokenChangeDocument, TokenDecision, TokenFacts, TokenHash, TokenListDocument, TokenRefusal,
-    TokenRegistry,
+    PREVIOUS_SUFFIX, TokenChange, TokenChangeDocument, TokenDecision, TokenFacts, TokenHash, TokenListDocument,
+    TokenRefusal, TokenRegistry, format_rotation_command,
 };
+use kvnode_api::types::NodesDocument;
 use kvnode_runtime::clock;
 
 use super::token_file;
@@ -18,6 +19,7 @@ use crate::cluster::dispatch::{self, ClusterHandle, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::ApiAccess;
+use crate::roll::releases;
 use crate::session::Session;
 use crate::state::secrets;
 
@@ -39,15 +41,21 @@ pub(crate) struct TokenStore {
 }
 
 enum Access {
-    Api { client: Client, _tunnels: Box<dyn Any> },
-    File { reason: String },
+    Api {
+        client: Client,
+        _tunnels: Box<dyn Any>,
+    },
+    /// The same API, called by an instance in AWS on behalf of a kvctl that has no tunnel.
+    RunCommand,
+    File {
+        reason: String,
+    },
 }
 
 /// The reason that the API was not used.
 enum ApiFailure {
     /// A node has refused the token, which the state directory must not get around.
     Refused(CommandError),
-    OldNodes,
     Unavailable(CommandError),
 }
 
@@ -72,23 +80,26 @@ impl TokenStore {
             Err(failure) => failure,
         };
         match (failure, cluster.filter(|_| may_use_file)) {
-            (ApiFailure::OldNodes, Some(cluster)) => {
-                dispatch::refresh_credentials(session, target).await;
-                let mut store = Self::of_file(cluster, "release 0.8.0 still runs on some nodes")?;
-                store.listing.nodes.too_old.push("some nodes".to_owned());
-                Ok(store)
-            }
             (ApiFailure::Unavailable(error), Some(cluster)) => {
                 dispatch::refresh_credentials(session, target).await;
                 let reason = error.message();
                 Self::of_file(cluster, reason)
                     .map_err(|failure| failure.hint(format!("the nodes could not be asked either: {reason}")))
             }
-            (ApiFailure::OldNodes, None) => Err(CommandError::new(Exit::Refused, "the nodes do not manage tokens")
-                .hint("nothing was changed; finish the upgrade from release 0.8.0, or change their token files")
-                .hint("a load balancer may not forward /v1/admin/; in that case, use a node's own address")),
             (ApiFailure::Refused(error) | ApiFailure::Unavailable(error), _) => Err(error),
         }
+    }
+
+    /// Like [`Self::open`], and in AWS tries Run Command before it settles for the state directory's copy.
+    pub(crate) async fn open_for_change(session: &Session, target: &Target) -> Result<Self, CommandError> {
+        let store = Self::open(session, target).await?;
+        let is_behind_tunnel = store.cluster.as_ref().is_some_and(|cluster| cluster.reachable_topology().is_none());
+        let Some(reason) = store.file_reason().filter(|_| is_behind_tunnel) else { return Ok(store) };
+
+        Ok(match store.managed_cluster().call_without_tunnel(session, "/v1/admin/tokens", None).await {
+            Ok(listing) => Self { access: Access::RunCommand, listing, ..store },
+            Err(error) => Self { access: Access::File { reason: format!("{reason}; {}", error.message()) }, ..store },
+        })
     }
 
     pub(super) fn of_file(cluster: ClusterHandle, reason: &str) -> Result<Self, CommandError> {
@@ -99,7 +110,7 @@ impl TokenStore {
     /// Says why the state directory is used, if it is.
     pub(crate) fn file_reason(&self) -> Option<&str> {
         match &self.access {
-            Access::Api { .. } => None,
+            Access::Api { .. } | Access::RunCommand => None,
             Access::File { reason } => Some(reason),
         }
     }
@@ -112,39 +123,76 @@ impl TokenStore {
 
     /// Returns what a change would do.
     pub(super) fn preview(&self, change: &TokenChange) -> Result<TokenDecision, CommandError> {
-        if !self.listing.nodes.too_old.is_empty() && token_file::needs_registry(change) {
-            return Err(token_file::old_nodes_error());
-        }
-        // The copy may lack an update, which this one would undo.
-        if let (Some(reason), TokenChange::Update { .. }) = (self.file_reason(), change) {
-            return Err(CommandError::failed(format!("a token is updated only through the nodes: {reason}"))
-                .hint("nothing was changed; see: kvctl cluster status"));
+        // An outdated copy would give the wrong reason to refuse these, or none.
+        if matches!(change, TokenChange::Create { .. } | TokenChange::Update { .. } | TokenChange::Rotate { .. }) {
+            self.require_nodes()?;
         }
         decide(&self.listing, change).map_err(refusal_error)
     }
 
-    /// Makes a change. `on_stored` is called as soon as it will last, before a delivery that may fail.
+    pub(super) fn require_nodes(&self) -> Result<(), CommandError> {
+        let Some(reason) = self.file_reason() else { return Ok(()) };
+        Err(CommandError::failed(format!("this change of tokens needs a quorum of the nodes: {reason}"))
+            .hint("no token was changed; without the nodes, tokens can only be revoked; see: kvctl cluster status"))
+    }
+
+    /// Fails unless the node that decides an update or a file's entries will apply them to both secrets of a token.
+    pub(super) async fn require_upgraded_nodes(&self, session: &Session) -> Result<(), CommandError> {
+        self.require_nodes()?;
+        let members = match &self.access {
+            Access::Api { client, .. } => client.nodes().await?,
+            _ => self.managed_cluster().call_without_tunnel::<NodesDocument>(session, "/v1/nodes", None).await?.nodes,
+        };
+
+        let old = releases::find_members_without_token_ids(&members).join(", ");
+        if old.is_empty() {
+            return Ok(());
+        }
+        Err(CommandError::new(Exit::Refused, format!("release 0.9.0 on {old} could leave an old secret its rights"))
+            .hint("no token was changed; finish the upgrade first: kvctl rolling-restart --upgrade PATH")
+            .hint("tokens can still be created, rotated and revoked"))
+    }
+
+    fn managed_cluster(&self) -> &ClusterHandle {
+        self.cluster.as_ref().expect("invariant: only a managed cluster is reached without its API")
+    }
+
     pub(super) async fn change(
         &self,
         session: &Session,
         change: &TokenChange,
-        on_stored: &dyn Fn() -> Result<(), CommandError>,
+    ) -> Result<TokenChangeDocument, CommandError> {
+        self.change_and_reveal(session, change, &|| Ok(())).await
+    }
+
+    /// Makes a change. `reveal` is called as soon as the nodes have stored it, before a delivery that may take long.
+    pub(super) async fn change_and_reveal(
+        &self,
+        session: &Session,
+        change: &TokenChange,
+        reveal: &dyn Fn() -> Result<(), CommandError>,
     ) -> Result<TokenChangeDocument, CommandError> {
         let expected = self.preview(change)?;
-        let Access::Api { client, .. } = &self.access else {
-            let cluster = self.cluster.as_ref().expect("invariant: only a managed cluster has a token file");
-            let decide = |listing: &TokenListDocument| decide(listing, change).map_err(refusal_error);
-            return token_file::change(session, cluster, change, &decide, on_stored).await;
+        let mut document: TokenChangeDocument = match &self.access {
+            Access::Api { client, .. } => client.change_tokens(change).await.map_err(change_error)?,
+            Access::RunCommand => {
+                let body = serde_json::to_vec(change).expect("invariant: strings and numbers serialize");
+                self.managed_cluster().call_without_tunnel(session, "/v1/admin/change-tokens", Some(body)).await?
+            }
+            Access::File { .. } => {
+                let decide = |listing: &TokenListDocument| decide(listing, change).map_err(refusal_error);
+                return token_file::change(session, self.managed_cluster(), &decide).await;
+            }
         };
+        reveal()?;
 
-        let mut document = client.change_tokens(change).await.map_err(change_error)?;
-        on_stored()?;
         // A retry finds its change already made.
         if !document.effects.iter().any(|it| it.effect.is_change()) {
             document.effects = expected.effects;
         }
         // A node that has the revocation in its file needs no peer to learn it.
-        document.nodes.has_quorum |= self.save_copy(session, &document.registry).await;
+        let is_in_every_file = self.save_copy(session, &document.registry).await;
+        document.nodes.has_quorum |= is_in_every_file && !change.needs_quorum();
         Ok(document)
     }
 
@@ -180,10 +228,12 @@ async fn list_through_api(session: &Session) -> Result<(Access, TokenListDocumen
     let (client, access) = connect.await.map_err(ApiFailure::Unavailable)?;
 
     match client.tokens().await {
-        Ok(listing) if listing.nodes.too_old.is_empty() => Ok((access, listing)),
-        Ok(_) => Err(ApiFailure::OldNodes),
+        Ok(listing) => Ok((access, listing)),
         Err(error) => Err(match error.problem().map(|problem| problem.status) {
-            Some(404) => ApiFailure::OldNodes,
+            Some(404) => ApiFailure::Unavailable(
+                CommandError::new(Exit::Refused, "the endpoint does not serve /v1/admin/tokens")
+                    .hint("a load balancer may not forward /v1/admin/; in that case, use a node's own address"),
+            ),
             Some(401 | 403) => ApiFailure::Refused(error.into()),
             _ => ApiFailure::Unavailable(error.into()),
         }),
@@ -211,6 +261,9 @@ pub(super) fn refusal_error(refusal: TokenRefusal) -> CommandError {
         (CommandError::usage(refusal.to_string()), CommandError::new(Exit::Refused, refusal.to_string()));
     match refusal {
         TokenRefusal::Invalid(_) | TokenRefusal::SecretInUse(_) => usage,
+        TokenRefusal::NameTaken(name) if name.ends_with(PREVIOUS_SUFFIX) => {
+            usage.hint(format!("nothing was changed; first end that secret: kvctl token revoke {name}"))
+        }
         TokenRefusal::NameTaken(name) => {
             usage.hint(format!("nothing was changed; to replace it: kvctl token rotate {name}"))
         }
@@ -221,6 +274,12 @@ pub(super) fn refusal_error(refusal: TokenRefusal) -> CommandError {
         TokenRefusal::KvctlToken(_) => refused
             .hint("nothing was changed; kvctl needs this token")
             .hint("to replace its admin token, run this where the cluster's state directory is: kvctl token rotate"),
+        TokenRefusal::Declared(name) => refused
+            .hint("nothing was changed; change its entry under `tokens:` in cluster.yaml, and apply the file")
+            .hint(format!(
+                "to rotate it, write `hash: [NEW, OLD]`, with NEW from: {}",
+                format_rotation_command(&name, true)
+            )),
         TokenRefusal::PreviousIsValid(name) => refused.hint(format!(
             "nothing was changed; revoke it when it is no longer in use: kvctl token revoke {name}.previous"
         )),

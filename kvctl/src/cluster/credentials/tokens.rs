@@ -1,11 +1,11 @@
 //! Creates, updates, rotates and revokes one API token.
 //!
-//! kvctl makes the secret and the nodes get only its hash, so a new token is revealed once. A rotated token stays valid
+//! kvctl makes the secret and the nodes get only its hash, so a new secret is revealed once. A rotated secret stays valid
 //! as `NAME.previous` until it is revoked, so that no client is refused meanwhile.
 
 use kvnode_api::tokens::{
     EffectKind, Grant, PREVIOUS_SUFFIX, Role, StoredToken, Terms, Token, TokenChange, TokenChangeDocument,
-    TokenDefinition, TokenEdit, TokenNodes, TokenRefusal, find_generations,
+    TokenDefinition, TokenEdit, TokenEffect, TokenNodes, TokenRefusal, find_generations,
 };
 
 use super::token_store::{TokenStore, refusal_error};
@@ -43,7 +43,7 @@ impl NewToken {
 
 /// Opens the tokens for a command of `kvctl token`.
 pub(crate) async fn open(session: &Session, target: &Target) -> Result<TokenStore, CommandError> {
-    let store = TokenStore::open(session, target).await?;
+    let store = TokenStore::open_for_change(session, target).await?;
     if let Some(reason) = store.file_reason() {
         session.ui.note(format!("using the token file in the state directory: {reason}"));
     }
@@ -62,11 +62,6 @@ pub(crate) async fn create(
     let store = open(session, target).await?;
     let change = TokenChange::Create { token };
     store.preview(&change)?;
-    for old in find_generations(&store.listing.tokens, name).iter().map(|stored| &stored.token.name) {
-        session
-            .ui
-            .warn(format!("warning: an earlier token of {name} is still valid; to end it: kvctl token revoke {old}"));
-    }
 
     if dry_run {
         let keys = match new.grants.as_slice() {
@@ -78,9 +73,9 @@ pub(crate) async fn create(
         return session.ui.line(format!("would create a token with role {role} for {name}{keys}{terms}"));
     }
 
-    let created = store.change(session, &change, &|| reveal(name, role, &secret)).await?;
+    let created = store.change_and_reveal(session, &change, &|| reveal(name, role, &secret)).await?;
     session.ui.note(format!("the token is shown only once; {}", describe_nodes(&created.nodes)));
-    Ok(())
+    require_quorum(&created)
 }
 
 pub(crate) async fn update(
@@ -93,17 +88,21 @@ pub(crate) async fn update(
     let store = open(session, target).await?;
     let change = TokenChange::Update { name: name.to_owned(), edit };
     let preview = store.preview(&change)?;
-    let Some(effect) = preview.effects.last() else {
+    if preview.effects.is_empty() {
         session.ui.note(format!("{name} has these grants and limits already"));
         return Ok(());
+    }
+    store.require_upgraded_nodes(session).await?;
+    let describe = |effects: &[TokenEffect]| {
+        Vec::from_iter(effects.iter().map(|it| format!("{} to {}", it.token.name, describe_token(&it.token))))
+            .join(", and ")
     };
     if dry_run {
-        return session.ui.line(format!("would update {name} to {}", describe_token(&effect.token)));
+        return session.ui.line(format!("would update {}", describe(&preview.effects)));
     }
 
-    let updated = store.change(session, &change, &|| Ok(())).await?;
-    let token = &updated.effects.last().unwrap_or(effect).token;
-    session.ui.note(format!("updated {name} to {}; {}", describe_token(token), describe_nodes(&updated.nodes)));
+    let updated = store.change(session, &change).await?;
+    session.ui.note(format!("updated {}; {}", describe(&updated.effects), describe_nodes(&updated.nodes)));
     require_quorum(&updated)
 }
 
@@ -126,6 +125,7 @@ pub(crate) async fn rotate(
 ) -> Result<(), CommandError> {
     let name = &rotation.name;
     let store = open(session, target).await?;
+    store.require_nodes()?;
     let old =
         find_named(&store.listing.tokens, name).ok_or_else(|| refusal_error(TokenRefusal::Unknown(name.clone())))?;
     let role = old.role();
@@ -146,16 +146,18 @@ pub(crate) async fn rotate(
         error
             .hint(format!("the old token is still valid; if it is listed as {previous}: kvctl token revoke {previous}"))
     };
-    let rotated = store.change(session, &change, &|| reveal(name, role, &secret)).await.map_err(still_valid)?;
+    let rotated =
+        store.change_and_reveal(session, &change, &|| reveal(name, role, &secret)).await.map_err(still_valid)?;
     session.ui.note(format!("the token is shown only once; {}", describe_nodes(&rotated.nodes)));
+    require_quorum(&rotated).map_err(still_valid)?;
     if !rotation.revoke_old {
         session.ui.note(format!("the old token works until you revoke it: kvctl token revoke {previous}"));
         return Ok(());
     }
 
-    let store = TokenStore::open(session, target).await.map_err(still_valid)?;
+    let store = TokenStore::open_for_change(session, target).await.map_err(still_valid)?;
     let change = TokenChange::Revoke { name: previous.clone(), if_hash: Some(old.hash) };
-    require_quorum(&store.change(session, &change, &|| Ok(())).await.map_err(still_valid)?)?;
+    require_quorum(&store.change(session, &change).await.map_err(still_valid)?)?;
     session.ui.note("the old token is revoked");
     Ok(())
 }
@@ -185,7 +187,7 @@ pub(crate) async fn revoke(session: &Session, target: &Target, name: &str, dry_r
         return session.ui.line(format!("would revoke the token of {names}"));
     }
 
-    let result = store.change(session, &change, &|| Ok(())).await?;
+    let result = store.change(session, &change).await?;
     if find_named(&result.registry.tokens, name).is_some_and(|token| !result.registry.is_revoked(token.hash)) {
         return Err(CommandError::new(Exit::Partial, format!("another operator has just given {name} a new token"))
             .hint(format!("to revoke that too: kvctl token revoke {name}")));
@@ -205,9 +207,9 @@ pub(super) fn require_quorum(TokenChangeDocument { nodes, .. }: &TokenChangeDocu
     if nodes.has_quorum {
         return Ok(());
     }
-    let message = format!("the change is stored only on {}, which is no quorum", nodes.current.join(", "));
+    let message = format!("the change is stored on no quorum, because it lacks {}", nodes.missing.join(", "));
     Err(CommandError::new(Exit::Partial, message)
-        .hint("the other nodes accept the old tokens until they reach one of these; see: kvctl cluster status"))
+        .hint("the other nodes accept the old tokens until they reach one that has it; see: kvctl cluster status"))
 }
 
 pub(super) fn describe_token(token: &TokenDefinition) -> String {

@@ -215,6 +215,17 @@ impl ClusterHandle {
         }
     }
 
+    /// Gets `path` from a node's API, or posts `body` to it, through Run Command. Only AWS has that.
+    pub(crate) async fn call_without_tunnel<T: serde::de::DeserializeOwned>(
+        &self,
+        session: &Session,
+        path: &str,
+        body: Option<Vec<u8>>,
+    ) -> Result<T, CommandError> {
+        let Self::Aws(target) = self else { return Err(CommandError::failed("only nodes in AWS take commands")) };
+        Box::pin(aws::call_any_node(session, target, path, body)).await
+    }
+
     /// Runs a command that changes the cluster's directory. In AWS, it runs on the current state and under the lock.
     ///
     /// # Errors

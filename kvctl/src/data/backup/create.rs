@@ -93,8 +93,8 @@ pub(crate) async fn write(session: &Session, options: &BackupOptions) -> Result<
 
     if lacks_tokens {
         session.ui.warn(
-            "warning: this backup has no tokens, because /v1/kv-tokens is not served; finish the upgrade from release \
-             0.8.0, or let the load balancer forward that path",
+            "warning: this backup has no tokens, because /v1/kv-tokens is not served; let the load balancer forward that \
+             path, or upgrade nodes that are older than 0.9.0",
         );
     }
     if head.without_quorum {

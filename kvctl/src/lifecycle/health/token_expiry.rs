@@ -2,7 +2,7 @@
 //!
 //! They come from the cluster's token file on this machine. A token without an expiry gets no line.
 
-use kvnode_api::tokens::TokenDefinition;
+use kvnode_api::tokens::{TokenDefinition, TokenOwner, format_rotation_command};
 use kvnode_runtime::clock;
 
 use super::check::{CheckGrade, DoctorCheck};
@@ -15,11 +15,11 @@ pub(crate) fn doctor_checks(dir: &ClusterDir) -> Vec<DoctorCheck> {
         DoctorCheck::new("admin token", CheckGrade::Warning, error.to_string()).with_fix(secrets::LOST_ADMIN_TOKEN_HINT)
     });
     let tokens = secrets::read_token_file(dir).unwrap_or_default().accepted();
-    tokens.iter().filter_map(|stored| check(&stored.token, now)).chain(lost).collect()
+    tokens.iter().filter_map(|stored| check(&stored.token, stored.owner, now)).chain(lost).collect()
 }
 
 /// Warns of a token that has expired or soon will.
-fn check(token: &TokenDefinition, now: u64) -> Option<DoctorCheck> {
+fn check(token: &TokenDefinition, owner: TokenOwner, now: u64) -> Option<DoctorCheck> {
     let name = &token.name;
     let terms = token.terms();
     if !terms.is_expired(now) && !terms.expires_soon(now) {
@@ -29,10 +29,12 @@ fn check(token: &TokenDefinition, now: u64) -> Option<DoctorCheck> {
     let at = terms.expiry_text()?;
     let verb = if terms.is_expired(now) { "expired" } else { "expires" };
     // A `.previous` token has already been replaced by a rotation, so it only needs to be removed.
-    let fix = if name.ends_with(".previous") {
-        format!("kvctl token revoke {name}")
-    } else {
-        format!("kvctl token rotate {name} --expires 90d")
+    let fix = match owner {
+        _ if token.is_previous() => format!("kvctl token revoke {name}"),
+        TokenOwner::Declared => {
+            format!("give its entry in cluster.yaml a new secret: {}", format_rotation_command(name, true))
+        }
+        TokenOwner::Commands | TokenOwner::System => format_rotation_command(name, false),
     };
     Some(DoctorCheck::new(format!("token {name}"), CheckGrade::Warning, format!("{verb} at {at}")).with_fix(fix))
 }
@@ -46,9 +48,10 @@ mod tests {
     #[test]
     fn a_token_is_warned_of_shortly_before_its_expiry_and_after_it() {
         let entry = TokenDefinition::new("app", TokenHash::of(b"secret"), Vec::new(), Terms::default());
-        assert_eq!(check(&entry, u64::MAX), None);
+        assert_eq!(check(&entry, TokenOwner::Commands, u64::MAX), None);
         let entry = TokenDefinition { expires_at: Some(1_700_000_000), ..entry };
-        let found = [0, 1_699_999_999, 1_700_000_000].map(|now| check(&entry, now).map(|check| check.found));
+        let found = [0, 1_699_999_999, 1_700_000_000]
+            .map(|now| check(&entry, TokenOwner::Commands, now).map(|check| check.found));
         let at = |verb| Some(format!("{verb} at 2023-11-14T22:13:20Z"));
         assert_eq!(found, [None, at("expires"), at("expired")]);
     }

@@ -14,7 +14,7 @@ use nix::unistd::Pid;
 use serde_json::json;
 use testkit::run::KILLED;
 
-use super::{FETCH, UP, delivered_tokens, edit_record, read_record, terminate};
+use super::{FETCH, UP, add_tokens, delivered_tokens, edit_record, read_record, terminate};
 use crate::change::FOUR_NODES;
 use crate::change::cluster::RunningAwsCluster;
 use crate::commands::references::write_spec;
@@ -28,45 +28,47 @@ fn once(actions: &'static str, effect: FaultEffect) -> Vec<FaultRule> {
 }
 
 #[test]
-fn lock_excludes_other_operators_and_loses_no_token() {
+fn lock_excludes_other_operators_and_loses_no_revocation() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "");
     bed.kvctl(UP).exits(0);
     terminate(&bed, &["a1", "b1", "c1"]);
+    let racers = ["second0", "second1", "second2", "state0", "state1", "state2"];
+    add_tokens(&bed, &[&["a", "b", "c", "d", "late"], &racers[..]].concat());
     bed.kvctl(FETCH).exits(0);
     let kill = |line| assert_eq!(bed.kvctl_with(line, once("PutParameter", FaultEffect::KillBefore), 0).exit, KILLED);
 
-    kill("token create a");
+    kill("token revoke a");
     let adopt = "cluster adopt --engine sdk --yes";
     for line in
-        [UP, DOWN, adopt, "token create x", "certs renew", "rolling-restart", "cluster share", "verify all --fix"]
+        [UP, DOWN, adopt, "token revoke b", "certs renew", "rolling-restart", "cluster share", "verify all --fix"]
     {
         let fragments = ["is locked by", "(pid ", "arn:aws:", "expires in"];
         run_expecting_refusal(&bed, &format!("{line} --state-dir second"), Vec::new(), 13, &fragments);
     }
     bed.kvctl("cluster plan --state-dir second").exits(10);
     // The directory of the killed command need not wait, and a lost response does not lock it out.
-    bed.kvctl_with("token create b", once("PUT object", FaultEffect::DropAfter), 0).exits(0);
+    bed.kvctl_with("token revoke b", once("PUT object", FaultEffect::DropAfter), 0).exits(0);
     assert!(read_record(bed.client())["lock"].is_null());
 
-    kill("token revoke a");
+    kill("token revoke d");
     edit_record(bed.client(), |record| record["lock"]["expires_at"] = json!(1));
-    assert!(bed.kvctl("token create c --state-dir second").exits(0).stderr.contains("has expired"));
-    assert_eq!(delivered_tokens(&bed), ["b", "c", "kvctl"]);
+    assert!(bed.kvctl("token revoke c --state-dir second").exits(0).stderr.contains("has expired"));
+    assert_eq!(delivered_tokens(&bed), [&["kvctl", "late"], &racers[..]].concat());
 
     let change = FaultEffect::Meanwhile(Arc::new(|client| edit_record(client, |record| record["serial"] = json!(900))));
-    let run = bed.kvctl_with("token create late", once("PUT object", change), 0);
+    let run = bed.kvctl_with("token revoke late", once("PUT object", change), 0);
     assert!(run.exits(13).stdout.is_empty() && run.stderr.contains("another operator"), "{run}");
 
     for round in 0..3 {
         let started = ["state", "second"].map(|dir| {
-            let mut command = bed.command(&format!("token create {dir}{round} --state-dir {dir}"));
+            let mut command = bed.command(&format!("token revoke {dir}{round} --state-dir {dir}"));
             (format!("{dir}{round}"), command.stdout(Stdio::null()).spawn().expect("kvctl starts"))
         });
         let exits = started.map(|(name, mut child)| (name, child.wait().expect("our child").code()));
         assert!(exits.iter().any(|(_, exit)| *exit == Some(0)), "{exits:?}");
         for (name, exit) in exits {
-            assert_eq!(exit, Some(if delivered_tokens(&bed).contains(&name) { 0 } else { 13 }), "{name}");
+            assert_eq!(exit, Some(if delivered_tokens(&bed).contains(&name) { 13 } else { 0 }), "{name}");
         }
     }
 }
@@ -111,15 +113,16 @@ fn check_signals_and_waiting(signals: &[Signal]) {
     check(UP, "CreateVpc", signals[0]);
     bed.kvctl(&format!("{UP} --state-dir second")).exits(0);
     terminate(&bed, &["a1", "b1", "c1"]);
+    add_tokens(&bed, &["a", "b", "SIGTERM", "SIGINT", "SIGHUP"]);
     for &signal in signals {
         // The first write of the record takes the lock.
-        for line in [UP, DOWN, "certs renew", &format!("token create {signal}")] {
+        for line in [UP, DOWN, "certs renew", &format!("token revoke {signal}")] {
             check(line, "PUT object", signal);
         }
     }
 
-    assert_eq!(bed.kvctl_with("token create a", once("PutParameter", FaultEffect::KillBefore), 0).exit, KILLED);
-    let late = bed.kvctl("token create b --state-dir second --lock-timeout 1s");
+    assert_eq!(bed.kvctl_with("token revoke a", once("PutParameter", FaultEffect::KillBefore), 0).exit, KILLED);
+    let late = bed.kvctl("token revoke b --state-dir second --lock-timeout 1s");
     assert!(late.exits(13).stderr.contains("waiting for the lock"), "{late}");
     let polls = AtomicUsize::new(0);
     let release = FaultEffect::Meanwhile(Arc::new(move |client| {
@@ -128,7 +131,7 @@ fn check_signals_and_waiting(signals: &[Signal]) {
         }
     }));
     let rules = vec![FaultRule { actions: "GET object", when: Trigger::First(2), effect: release }];
-    let waited = bed.kvctl_with("token create b --state-dir second --lock-timeout 1m", rules, 0);
+    let waited = bed.kvctl_with("token revoke b --state-dir second --lock-timeout 1m", rules, 0);
     assert!(waited.exits(0).stderr.contains("waiting for the lock"), "{waited}");
 }
 
@@ -179,7 +182,7 @@ fn ring_change_holds_the_lock_until_it_is_interrupted_and_can_be_aborted() {
         assert!(drain.try_wait().expect("our child").is_none(), "the drain took no lock");
         clock::pause_thread(Duration::from_millis(100));
     }
-    for line in ["node decommission a2", "ring resume", "token create x"] {
+    for line in ["node decommission a2", "ring resume", "token rotate"] {
         assert!(cluster.kvctl(&format!("{line} --state-dir second"), 13).stderr.contains("is locked by"), "{line}");
     }
     cluster.kvctl("node drain a2 --dry-run --state-dir second", 10);

@@ -52,6 +52,17 @@ fn delivered_tokens(bed: &AwsTestBed) -> Vec<String> {
     names
 }
 
+/// Adds lines to the token file, so that a cluster without nodes has tokens to revoke.
+fn add_tokens(bed: &AwsTestBed, names: &[&str]) {
+    bed.kvctl("token list").exits(0);
+    let line = |name: &&str| format!("read {name} {}\n", kvnode_api::tokens::TokenHash::of(name.as_bytes()));
+    let carrier = format!("with-{}", names[0]);
+    let lines: String = names.iter().chain([&carrier.as_str()]).map(line).collect();
+    std::fs::write(bed.file("state/.aws/kvstore-dev/tokens"), read_state_file(bed, "tokens") + &lines)
+        .expect("written");
+    bed.kvctl(&format!("token revoke {carrier}")).exits(0);
+}
+
 fn read_state_file(bed: &AwsTestBed, name: &str) -> String {
     std::fs::read_to_string(bed.file("state/.aws/kvstore-dev").join(name)).expect("in the state directory")
 }

@@ -9,8 +9,8 @@ use sha2::{Digest, Sha256};
 use testkit::run::KILLED;
 
 use super::{
-    BUCKET, FETCH, UP, copy_state, delivered_tokens, list_secrets, read_parameter, read_record, read_state_file,
-    running_instance, stored, terminate,
+    BUCKET, FETCH, UP, add_tokens, copy_state, delivered_tokens, list_secrets, read_parameter, read_record,
+    read_state_file, running_instance, stored, terminate,
 };
 use crate::commands::references::write_spec;
 use crate::commands::run_expecting_refusal;
@@ -22,13 +22,13 @@ const POLICY_OF_0_3_0: &str = include_str!("../fixtures/policy-0.3.0.json");
 
 fn assert_old_copy_undoes_nothing(bed: &AwsTestBed) {
     terminate(bed, &["a1", "b1", "c1"]);
-    bed.kvctl("token create leaked").exits(0);
+    add_tokens(bed, &["leaked", "unused", "reports", "shop"]);
     copy_state(bed, "copy");
     bed.kvctl("token revoke leaked").exits(0);
-    bed.kvctl("token create shop").exits(0);
-    bed.kvctl("token create reports --state-dir copy").exits(0);
+    bed.kvctl("token revoke unused --state-dir copy").exits(0);
     assert_eq!(delivered_tokens(bed), ["kvctl", "reports", "shop"]);
-    assert!(bed.kvctl("token list").exits(0).stdout.contains("reports"));
+    assert!(!bed.kvctl("token list").exits(0).stdout.contains("unused"));
+    run_expecting_refusal(bed, "token create app", Vec::new(), 1, &["needs a quorum", "no instance is running"]);
 }
 
 fn assert_repairs_need_no_key(bed: &AwsTestBed) {
@@ -36,7 +36,7 @@ fn assert_repairs_need_no_key(bed: &AwsTestBed) {
     for dir in ["state", "reader"] {
         terminate(bed, &["b1"]);
         bed.kvctl(&format!("{UP} --state-dir {dir}")).exits(0);
-        run_expecting_refusal(bed, &format!("token create app --state-dir {dir}"), Vec::new(), 15, &["GetSecretValue"]);
+        run_expecting_refusal(bed, &format!("token rotate --state-dir {dir}"), Vec::new(), 15, &["GetSecretValue"]);
     }
     run_expecting_refusal(bed, "cluster share --stop --state-dir reader", Vec::new(), 15, &["GetSecretValue"]);
     bed.client().configure(&json!({ "denied": [] }));
@@ -94,22 +94,15 @@ fn policy_of_0_3_0_gives_a_warning_and_an_unshared_cluster() {
     run_expecting_refusal(&bed, UP, Vec::new(), 0, &["to store them: kvctl cluster share"]);
     assert_old_copy_undoes_nothing(&bed);
 
-    bed.kvctl("token revoke shop").exits(0);
-    bed.kvctl("token create later").exits(0);
-    assert_eq!(delivered_tokens(&bed), ["kvctl", "later", "reports"]);
+    add_tokens(&bed, &["later", "other"]);
+    assert_eq!(delivered_tokens(&bed), ["kvctl", "later", "other", "reports", "shop"]);
 
     let effect = FaultEffect::Refuse { status: 400, code: "AccessDeniedException", message: "no" };
     let deny = FaultRule { actions: "PutParameter", when: Trigger::Always, effect };
     bed.kvctl_with("token revoke later", vec![deny], 0).exits(15);
-    run_expecting_refusal(
-        &bed,
-        "token create other --state-dir copy",
-        Vec::new(),
-        13,
-        &["unfinished change of tokens"],
-    );
+    run_expecting_refusal(&bed, "token revoke shop --state-dir copy", Vec::new(), 13, &["unfinished change of tokens"]);
     bed.kvctl("token revoke reports").exits(0);
-    bed.kvctl("token create other --state-dir copy").exits(0);
+    bed.kvctl("token revoke shop --state-dir copy").exits(0);
     assert_eq!(delivered_tokens(&bed), ["kvctl", "other"]);
     bed.kvctl(DOWN).exits(0);
     assert_eq!(stored(&bed), (false, 0));
@@ -172,7 +165,7 @@ fn secrets_in_parameter_store_are_fetched_and_change_only_after_they_have_moved(
     bed.kvctl("cluster share --fetch -f cluster.yaml --state-dir third").exits(0);
     bed.kvctl("cluster plan --state-dir third").exits(0);
 
-    for line in ["token create app", "certs renew --yes"] {
+    for line in ["token rotate", "certs renew --yes"] {
         run_expecting_refusal(&bed, line, Vec::new(), 13, &["in Parameter Store", "kvctl cluster share"]);
     }
     assert_eq!(shared_parameters(&bed), shared);

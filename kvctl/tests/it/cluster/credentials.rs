@@ -84,11 +84,10 @@ fn killed_rotations_resume_and_a_stopped_node_rejoins() {
 #[test]
 fn revoke_ends_earlier_tokens_and_copies_even_beside_a_broken_certificate() {
     let local = LocalTestCluster::started();
-    // While no node runs, new tokens become lines of the file.
     local.succeeds("cluster down");
-    let commands = ["create shop", "rotate shop", "rotate shop.previous", "create shop2"];
-    for (number, command) in commands.iter().enumerate() {
-        fs::write(local.path(&format!("t{number}")), local.succeeds(&format!("token {command}"))).expect("written");
+    for (number, name) in ["shop", "shop.previous", "shop.previous.previous", "shop2"].into_iter().enumerate() {
+        let secret = super::tokens::add_line(&local.dir().join("tokens"), name);
+        fs::write(local.path(&format!("t{number}")), secret).expect("written");
     }
     let list = fs::read_to_string(local.dir().join("tokens")).expect("readable");
     let copy = list.lines().find(|line| line.starts_with("read shop ")).expect("listed").replace("shop", "alias");

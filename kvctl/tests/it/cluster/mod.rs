@@ -46,7 +46,7 @@ mod stored_releases;
 mod target;
 mod terraform_state;
 mod token_expiry;
-mod tokens;
+pub(crate) mod tokens;
 mod unused_input;
 mod verify;
 mod walk;

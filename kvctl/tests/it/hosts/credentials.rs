@@ -77,14 +77,16 @@ fn an_old_state_directory_revives_no_token_and_loses_none() {
         let copied = Command::new("cp").args(["-a", "state", to]).current_dir(hosts.home.path()).status();
         assert!(copied.is_ok_and(|status| status.success()));
     };
+    let file = hosts.home.path().join("state/.hosts/prod/tokens");
     hosts.exits(0, "cluster down");
-    ["in-file", "deleted"].into_iter().for_each(create);
+    for name in ["in-file", "deleted"] {
+        fs::write(hosts.home.path().join(name), crate::cluster::tokens::add_line(&file, name)).expect("written");
+    }
     hosts.exits(0, "cluster up");
     create("in-cluster");
     copy_state("old");
 
     // Release 0.8.0 revoked a token by deleting its line.
-    let file = hosts.home.path().join("state/.hosts/prod/tokens");
     let lines = fs::read_to_string(&file).expect("readable");
     fs::write(&file, Vec::from_iter(lines.lines().filter(|line| !line.contains(" deleted "))).join("\n"))
         .expect("written");

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::facts::{Facts, Member, advice, format_names};
 use crate::credentials::{API_CERTIFICATE, CA, CERTIFICATE, CredentialReport, KEYRING, TOKENS, Validity};
 use crate::times;
-use crate::tokens::{EXPIRY_NOTICE, PREVIOUS_SUFFIX};
+use crate::tokens::{EXPIRY_NOTICE, MAX_REGISTRY_BYTES, PREVIOUS_SUFFIX, format_rotation_command};
 use crate::types::{Advice, Condition, ConditionKind, Severity};
 
 const DAY: i64 = 86_400;
@@ -20,6 +20,7 @@ const CA_WARNING: i64 = 90 * DAY;
 const DELIVERY_SECONDS: u64 = 120;
 /// The number of expiring tokens for which the advice has commands.
 const MAX_ADVISED_TOKENS: usize = 5;
+const REGISTRY_NOTICE_PERCENT: usize = 80;
 
 /// The type of a credential condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +45,8 @@ impl CredentialTopic {
     const REFUSED: Self = Self { name: "credentials_refused", subject: "a credential file" };
     const KEYRINGS: Self = Self { name: "keyrings_differ", subject: "the gossip keyrings" };
     const TOKEN_LISTS: Self = Self { name: "tokens_differ", subject: "the token lists" };
-    const ALL: [Self; 9] = [
+    const TOKEN_REGISTRY: Self = Self { name: "token_registry_size", subject: "the tokens and revocations" };
+    const ALL: [Self; 10] = [
         Self::CA_EXPIRY,
         Self::NODE_EXPIRY,
         Self::BALANCER_EXPIRY,
@@ -54,6 +56,7 @@ impl CredentialTopic {
         Self::REFUSED,
         Self::KEYRINGS,
         Self::TOKEN_LISTS,
+        Self::TOKEN_REGISTRY,
     ];
 
     /// Returns the topic of a condition, if it is about credentials.
@@ -180,7 +183,8 @@ impl<'a> RingCredentials<'a> {
         // Both conditions have the same topic, so the more serious one wins.
         let keyrings = self.disjoint_keyrings().or_else(|| self.difference(CredentialTopic::KEYRINGS, KEYRING));
         let token_lists = self.difference(CredentialTopic::TOKEN_LISTS, TOKENS);
-        let others = [api_expiry, self.refused_file(), keyrings, token_lists, self.token_expiry()];
+        let others =
+            [api_expiry, self.refused_file(), keyrings, token_lists, self.token_expiry(), self.full_registry()];
         conditions.extend(others.into_iter().flatten());
         conditions
     }
@@ -249,10 +253,10 @@ impl<'a> RingCredentials<'a> {
     /// Reports tokens that have expired or soon will. This is only a notice, because a token may be meant to expire.
     fn token_expiry(&self) -> Option<Condition> {
         // One node's token list stands for all, because lists that differ have a condition of their own.
-        let tokens = self.reports.iter().map(|(_, report)| &report.token_expiries).find(|it| !it.is_empty())?;
+        let report = self.reports.iter().map(|(_, report)| *report).find(|it| !it.token_expiries.is_empty())?;
         let soon = self.now.unsigned_abs() + EXPIRY_NOTICE;
         let mut expiring: Vec<(u64, &String)> = Vec::new();
-        for (name, expiry) in tokens {
+        for (name, expiry) in &report.token_expiries {
             if let Some(at) = *expiry
                 && at <= soon
             {
@@ -265,31 +269,45 @@ impl<'a> RingCredentials<'a> {
         expiring.sort_unstable_by_key(|&(at, name)| (has_expired(at), at, name));
         let (at, name) = expiring.first()?;
 
-        let commands = token_rotation_commands(expiring.iter().map(|(_, name)| name.as_str()), tokens);
+        let commands = token_rotation_commands(expiring.iter().map(|(_, name)| name.as_str()), report);
         let summary_end =
             format!("{name} {}{}", describe_expiry(at.cast_signed(), self.now), describe_others(expiring.len()));
-        let advice = Advice { action: "give its clients a new token, and revoke the old one".to_owned(), commands };
+        let action = if report.declared_tokens.contains(*name) {
+            "give its entry in cluster.yaml a new secret and expiry, and apply the file"
+        } else {
+            "give its clients a new token, and revoke the old one"
+        };
+        let advice = Advice { action: action.to_owned(), commands };
         let cause = "its requests get 401 after the expiry";
         Some(CredentialTopic::TOKEN_EXPIRY.condition(Severity::Notice, &summary_end, cause, advice, self.now))
     }
+
+    /// Reports a registry that is nearly full. This is only a notice, because revocations can never be removed.
+    fn full_registry(&self) -> Option<Condition> {
+        let bytes = self.reports.iter().map(|(_, report)| report.token_registry_bytes).max()?;
+        let percent = 100 * bytes / MAX_REGISTRY_BYTES;
+        (percent >= REGISTRY_NOTICE_PERCENT).then(|| {
+            let summary_end = format!("take {percent} % of their {} KiB", MAX_REGISTRY_BYTES / 1024);
+            let cause = "beyond that, tokens can only be revoked";
+            let advice = advice("revoke the tokens that are no longer used", &["kvctl token list"]);
+            CredentialTopic::TOKEN_REGISTRY.condition(Severity::Notice, &summary_end, cause, advice, self.now)
+        })
+    }
 }
 
-/// Returns the commands that replace the first few `expiring` tokens. `tokens` has the expiry of every token, by name.
-fn token_rotation_commands<'a>(
-    expiring: impl Iterator<Item = &'a str>,
-    tokens: &BTreeMap<String, Option<u64>>,
-) -> Vec<String> {
+/// Returns the commands that replace the first few `expiring` tokens of a report.
+fn token_rotation_commands<'a>(expiring: impl Iterator<Item = &'a str>, report: &CredentialReport) -> Vec<String> {
     let mut commands: Vec<String> = Vec::new();
     for name in expiring.take(MAX_ADVISED_TOKENS) {
         // A rotation keeps the old token as `NAME.previous`, so one that an earlier rotation left is revoked first.
         let is_previous = name.ends_with(PREVIOUS_SUFFIX);
         let previous = if is_previous { name.to_owned() } else { format!("{name}{PREVIOUS_SUFFIX}") };
         let revoke = format!("kvctl token revoke {previous}");
-        if tokens.contains_key(&previous) && !commands.contains(&revoke) {
+        if report.token_expiries.contains_key(&previous) && !commands.contains(&revoke) {
             commands.push(revoke);
         }
         if !is_previous {
-            commands.push(format!("kvctl token rotate {name} --expires 90d"));
+            commands.push(format_rotation_command(name, report.declared_tokens.contains(name)));
         }
     }
     commands

@@ -1,19 +1,20 @@
-//! Decides what a request to change the tokens adds to the registry, or why it is refused.
+//! The requests that change tokens, their effects and their refusals.
 //!
-//! Nodes and kvctl use the same decision, kvctl also for dry runs and while no node runs. Every change can be repeated.
+//! `draft` decides what a request adds to the registry, and `declared` does so for the tokens of a file. Nodes and kvctl
+//! use the same decision, kvctl for dry runs and for revocations while no node runs. Every change can be repeated.
 
-use std::collections::BTreeSet;
+mod declared;
+mod draft;
+
 use std::num::NonZeroU32;
 
 use serde::{Deserialize, Serialize};
 
+use self::draft::Draft;
 use super::{
-    Grant, KVCTL_TOKEN, MAX_NAME, MAX_REGISTRY_BYTES, MAX_TOKENS, PLAYBOOKS_TOKEN, PREVIOUS_SUFFIX, PROMETHEUS_TOKEN,
-    Role, StoredToken, TokenDefinition, TokenHash, TokenRegistry,
+    Grant, MAX_REGISTRY_BYTES, MAX_TOKENS, PREVIOUS_SUFFIX, StoredToken, TokenDefinition, TokenHash, TokenRegistry,
 };
 
-/// The admin token that kvnode and the chart generate.
-const FIRST_ADMIN_TOKEN: &str = "admin";
 /// Revocations can take a registry past its limit, and its backup must still restore.
 const MERGE_HEADROOM_BYTES: usize = 96 * 1024;
 
@@ -27,25 +28,26 @@ pub enum TokenChange {
         /// The new token.
         token: TokenDefinition,
     },
-    /// Changes the grants or limits of a token, and keeps its secret.
+    /// Changes the grants or limits of a token, and keeps its secrets. The limits of the older secret are only lowered,
+    /// unless the name is `NAME.previous`.
     Update {
         /// The name of the token.
         name: String,
         /// The new grants and limits.
         edit: TokenEdit,
     },
-    /// Adds a token with a new secret, and renames the old one to `NAME.previous`.
+    /// Adds a secret to a token. The old secret becomes `NAME.previous`.
     Rotate {
-        /// The name of the token to replace.
+        /// The name of the token.
         name: String,
         /// The SHA-256 of the new secret.
         #[cfg_attr(feature = "openapi", schema(value_type = String, pattern = "^[0-9a-fA-F]{64}$"))]
         hash: TokenHash,
-        /// The grants and limits that the new token does not inherit.
+        /// An update to make at the same time.
         #[serde(default)]
         edit: TokenEdit,
     },
-    /// Revokes a token and `NAME.previous` for good.
+    /// Revokes a token for good. The name `NAME.previous` revokes only its older secret.
     Revoke {
         /// The name of the token.
         name: String,
@@ -55,11 +57,12 @@ pub enum TokenChange {
         #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, pattern = "^[0-9a-fA-F]{64}$"))]
         if_hash: Option<TokenHash>,
     },
-    /// Creates or updates the declared tokens, which are matched by hash.
+    /// Gives each declared token exactly the declared secrets, grants and limits. An entry that looks outdated revokes
+    /// a secret only with `prune`.
     Apply {
-        /// The declared tokens.
+        /// One item for each secret. An older secret has the name `NAME.previous`, and the same grants.
         tokens: Vec<TokenDefinition>,
-        /// Revoke all others, except the caller's and those of kvctl itself.
+        /// Revoke all others, except the caller's and the system's.
         #[serde(default)]
         prune: bool,
     },
@@ -159,6 +162,9 @@ pub enum TokenRefusal {
     /// Only kvctl replaces this token, through the token file.
     #[error("{0} is kvctl's own token")]
     KvctlToken(String),
+    /// Only its file changes this token.
+    #[error("the token {0} is declared in a file")]
+    Declared(String),
     /// `NAME.previous` must be revoked before the next rotation.
     #[error("the previous token of {0} is still valid")]
     PreviousIsValid(String),
@@ -204,17 +210,13 @@ pub struct TokenDecision {
 impl TokenChange {
     /// Decides the change, without applying it.
     pub fn decide(&self, facts: TokenFacts<'_>) -> Result<TokenDecision, TokenRefusal> {
-        let mut draft = Draft { facts, decision: TokenDecision::default() };
+        let mut draft = Draft::new(facts);
         match self {
             Self::Create { token } => draft.create(token)?,
-            Self::Update { name, edit } => {
-                for old in draft.find_changeable(name)? {
-                    draft.store(edit.apply_to(&old.token))?;
-                }
-            }
+            Self::Update { name, edit } => draft.update(name, edit)?,
             Self::Rotate { name, hash, edit } => draft.rotate(name, *hash, edit)?,
-            Self::Revoke { name, if_hash } => draft.revoke_generations(name, *if_hash)?,
-            Self::Apply { tokens, prune } => draft.apply(tokens, *prune)?,
+            Self::Revoke { name, if_hash } => draft.revoke(name, *if_hash)?,
+            Self::Apply { tokens, prune } => declared::apply(&mut draft, tokens, *prune)?,
             Self::Merge { registry } => draft.merge(registry)?,
         }
         let headroom = if matches!(self, Self::Merge { .. }) { MERGE_HEADROOM_BYTES } else { 0 };
@@ -242,212 +244,6 @@ pub fn find_generations<'a>(accepted: &'a [StoredToken], name: &str) -> Vec<&'a 
     };
     let hashes: Vec<TokenHash> = accepted.iter().filter(is_own).map(|stored| stored.token.hash).collect();
     accepted.iter().filter(|stored| hashes.contains(&stored.token.hash)).collect()
-}
-
-/// Whether only kvctl may replace this line of the token file, because it keeps or derives the secret.
-fn is_kvctl_token(stored: &StoredToken) -> bool {
-    stored.line.is_some() && [KVCTL_TOKEN, PROMETHEUS_TOKEN].contains(&stored.token.name.as_str())
-}
-
-/// Whether a token belongs to kvctl, kvnode or the chart, and so is never declared.
-fn is_infrastructure_token(stored: &StoredToken) -> bool {
-    let owner = stored.token.name.trim_end_matches(PREVIOUS_SUFFIX);
-    stored.line.is_some() && [KVCTL_TOKEN, PROMETHEUS_TOKEN, PLAYBOOKS_TOKEN, FIRST_ADMIN_TOKEN].contains(&owner)
-}
-
-/// A decision in the making.
-struct Draft<'a> {
-    facts: TokenFacts<'a>,
-    decision: TokenDecision,
-}
-
-impl<'a> Draft<'a> {
-    /// Returns the token with this hash. If two lines have it, the last one counts.
-    fn find(&self, hash: TokenHash) -> Option<&'a StoredToken> {
-        self.facts.accepted.iter().rfind(|stored| stored.token.hash == hash)
-    }
-
-    fn named(&self, name: &str) -> Vec<&'a StoredToken> {
-        self.facts.accepted.iter().filter(|stored| stored.token.name == name).collect()
-    }
-
-    fn find_changeable(&self, name: &str) -> Result<Vec<&'a StoredToken>, TokenRefusal> {
-        let tokens = self.named(name);
-        if tokens.is_empty() {
-            return Err(TokenRefusal::Unknown(name.to_owned()));
-        }
-        if tokens.iter().copied().any(is_kvctl_token) {
-            return Err(TokenRefusal::KvctlToken(name.to_owned()));
-        }
-        Ok(tokens)
-    }
-
-    fn report(&mut self, effect: EffectKind, token: &TokenDefinition) {
-        self.decision.effects.push(TokenEffect { effect, token: token.clone() });
-    }
-
-    /// Creates a token, or a new version of the one with its hash.
-    fn store(&mut self, token: TokenDefinition) -> Result<(), TokenRefusal> {
-        let old = self.find(token.hash);
-        if old.is_some_and(|old| old.token == token) {
-            return Ok(());
-        }
-        token.check_new().map_err(TokenRefusal::Invalid)?;
-        if let Some(old) = old.filter(|old| is_kvctl_token(old)) {
-            return Err(TokenRefusal::KvctlToken(old.token.name.clone()));
-        }
-
-        let replaced = self.facts.registry.find(token.hash).map_or(0, |stored| stored.version);
-        let version = self.facts.now_micros.max(replaced.saturating_add(1));
-        let caller = self.facts.caller.and_then(|hash| self.find(hash)).map(|caller| caller.token.name.clone());
-        let (created_by, line) = old.map_or((caller, None), |old| (old.created_by.clone(), old.line.clone()));
-        self.report(if old.is_some() { EffectKind::Update } else { EffectKind::Create }, &token);
-        self.decision.delta.tokens.push(StoredToken { version, token, created_by, line });
-        Ok(())
-    }
-
-    fn revoke(&mut self, token: &TokenDefinition) {
-        self.decision.delta.revoke(token.hash);
-        self.report(EffectKind::Revoke, token);
-    }
-
-    /// Whether an earlier attempt has already given `name` this secret. Fails if the secret is not new otherwise.
-    fn is_repeated(&self, name: &str, hash: TokenHash) -> Result<bool, TokenRefusal> {
-        match self.find(hash) {
-            Some(known) if known.token.name == name => Ok(true),
-            None if !self.facts.registry.is_revoked(hash) => Ok(false),
-            _ => Err(TokenRefusal::SecretInUse(name.to_owned())),
-        }
-    }
-
-    fn create(&mut self, token: &TokenDefinition) -> Result<(), TokenRefusal> {
-        if self.is_repeated(&token.name, token.hash)? && self.find(token.hash).is_some_and(|old| old.token == *token) {
-            return Ok(());
-        }
-        if !self.named(&token.name).is_empty() {
-            return Err(TokenRefusal::NameTaken(token.name.clone()));
-        }
-        self.store(token.clone())
-    }
-
-    fn rotate(&mut self, name: &str, hash: TokenHash, edit: &TokenEdit) -> Result<(), TokenRefusal> {
-        let current = self.find_changeable(name)?;
-        if self.is_repeated(name, hash)? {
-            return Ok(());
-        }
-        let previous_name = format!("{name}{PREVIOUS_SUFFIX}");
-        if !self.named(&previous_name).is_empty() {
-            return Err(TokenRefusal::PreviousIsValid(name.to_owned()));
-        }
-        if previous_name.len() > MAX_NAME {
-            let longest = MAX_NAME - PREVIOUS_SUFFIX.len();
-            let reason = format!("the name {name} has more than {longest} characters; create a second token instead");
-            return Err(TokenRefusal::Invalid(reason));
-        }
-
-        let newest = current.last().expect("invariant: `find_changeable` returns at least one");
-        let new = TokenDefinition { hash, ..edit.apply_to(&newest.token) };
-        if new.terms().is_expired(self.facts.now_micros / 1_000_000) {
-            return Err(TokenRefusal::Expired(name.to_owned()));
-        }
-        for old in &current {
-            self.store(TokenDefinition { name: previous_name.clone(), ..old.token.clone() })?;
-        }
-        self.store(new)
-    }
-
-    fn revoke_generations(&mut self, name: &str, if_hash: Option<TokenHash>) -> Result<(), TokenRefusal> {
-        let generations = find_generations(self.facts.accepted, name);
-        if if_hash.is_some_and(|hash| generations.iter().all(|stored| stored.token.hash != hash)) {
-            return Ok(());
-        }
-        if generations.is_empty() {
-            return Err(TokenRefusal::Unknown(name.to_owned()));
-        }
-        if generations.iter().copied().any(is_kvctl_token) {
-            return Err(TokenRefusal::KvctlToken(name.to_owned()));
-        }
-        generations.iter().for_each(|stored| self.revoke(&stored.token));
-        Ok(())
-    }
-
-    fn apply(&mut self, declared: &[TokenDefinition], prune: bool) -> Result<(), TokenRefusal> {
-        let mut hashes = BTreeSet::new();
-        for token in declared {
-            if !hashes.insert(token.hash) {
-                return Err(TokenRefusal::Invalid(format!("the hash of {} is declared twice", token.name)));
-            }
-            if self.named(&token.name).into_iter().any(is_kvctl_token) {
-                return Err(TokenRefusal::KvctlToken(token.name.clone()));
-            }
-            if self.facts.registry.is_revoked(token.hash) {
-                self.report(EffectKind::StaysRevoked, token);
-            } else {
-                self.store(token.clone())?;
-            }
-        }
-
-        let accepted = self.facts.accepted;
-        hashes.extend(accepted.iter().filter(|stored| is_infrastructure_token(stored)).map(|stored| stored.token.hash));
-        for StoredToken { token, .. } in accepted.iter().filter(|stored| !hashes.contains(&stored.token.hash)) {
-            if prune && self.facts.caller != Some(token.hash) {
-                self.revoke(token);
-            } else {
-                self.report(EffectKind::Undeclared, token);
-            }
-        }
-        Ok(())
-    }
-
-    fn merge(&mut self, other: &TokenRegistry) -> Result<(), TokenRefusal> {
-        other.check().map_err(TokenRefusal::Invalid)?;
-        let merged = self.facts.registry.merged(other);
-        for stored in merged.tokens.iter().filter(|stored| self.facts.registry.find(stored.token.hash) != Some(stored))
-        {
-            stored.check_mergeable(self.facts.now_micros).map_err(TokenRefusal::Invalid)?;
-            match self.find(stored.token.hash) {
-                None if stored.line.is_none() => self.report(EffectKind::Create, &stored.token),
-                Some(old) if old.token != stored.token && (stored.line.is_none() || stored.line == old.line) => {
-                    self.report(EffectKind::Update, &stored.token);
-                }
-                _ => {}
-            }
-        }
-        for stored in self.facts.accepted.iter().filter(|stored| other.is_revoked(stored.token.hash)) {
-            self.report(EffectKind::Revoke, &stored.token);
-        }
-        self.decision.delta = other.clone();
-        Ok(())
-    }
-
-    /// Checks the result as a whole.
-    fn finish(self, max_bytes: usize) -> Result<TokenDecision, TokenRefusal> {
-        let TokenDecision { delta, effects } = &self.decision;
-        let changes = || effects.iter().filter(|it| it.effect.is_change());
-        let changed: BTreeSet<TokenHash> = changes().map(|it| it.token.hash).collect();
-        let before = || self.facts.accepted.iter().map(|stored| &stored.token);
-        let stored = changes().filter(|it| it.effect != EffectKind::Revoke).map(|it| &it.token);
-        let after: Vec<_> = before().filter(|token| !changed.contains(&token.hash)).chain(stored).collect();
-
-        let now = self.facts.now_micros / 1_000_000;
-        let is_admin = |token: &TokenDefinition| token.role() == Role::Admin && !token.terms().is_expired(now);
-        if before().any(is_admin) && !after.iter().copied().any(is_admin) {
-            return Err(TokenRefusal::LastAdmin);
-        }
-        if after.len() > MAX_TOKENS.max(before().count()) {
-            return Err(TokenRefusal::TooMany);
-        }
-
-        // A full registry still takes the revocations of valid tokens, which are few.
-        let only_revokes = delta.tokens.is_empty() && delta.revoked.len() <= changed.len();
-        if !only_revokes {
-            let bytes = self.facts.registry.merged(delta).to_json().len();
-            if bytes > max_bytes && bytes > self.facts.registry.to_json().len() {
-                return Err(TokenRefusal::TooLarge);
-            }
-        }
-        Ok(self.decision)
-    }
 }
 
 #[cfg(test)]

@@ -42,9 +42,9 @@ pub struct TokenUse {
 pub struct TokenNodes {
     /// These have stored them.
     pub current: Vec<String>,
-    /// These get the tokens as soon as they reach a node that has them.
+    /// These did not respond, or are still learning the tokens after a start with an empty store.
     pub missing: Vec<String>,
-    /// These run release 0.8.0, which knows only its token file.
+    /// Always empty.
     pub too_old: Vec<String>,
     /// Whether the current nodes are a quorum of every partition, so that every node with a quorum reaches one.
     pub has_quorum: bool,

@@ -1,9 +1,12 @@
-//! The tokens that the cluster itself keeps, and the hashes of all revoked tokens.
+//! The tokens that the cluster itself keeps, and what it has revoked.
 //!
 //! Every node has a copy, and so do kvctl's state and backups. Any two copies can be merged, in any order: revocations
-//! add up, and the newest version of each token wins. So an old copy revives nothing. Tokens are identified by hash,
-//! and a name never decides whether one is accepted. Expired tokens stay, or a copy from before their expiry was set
-//! would bring them back.
+//! add up, and the newest version of each secret wins. So an old copy revives nothing. Expired secrets stay, or a copy
+//! from before their expiry was set would bring them back.
+//!
+//! There is one record for each secret, and the secrets of a token share its id. A merge gives them all the token's
+//! newest grants, and revokes them all if the id is revoked. Each record thus says all that authentication needs, also
+//! to release 0.9.0, which drops the ids. A record without an id is merged by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -11,7 +14,10 @@ use std::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use super::grants::check_grants;
-use super::{Entry, Grant, LineError, MACHINE_TOKENS, MAX_RATE, Role, Terms, TokenHash, is_name};
+use super::{
+    Entry, Grant, KVCTL_TOKEN, LineError, MACHINE_TOKENS, MAX_RATE, PLAYBOOKS_TOKEN, PREVIOUS_SUFFIX, PROMETHEUS_TOKEN,
+    Role, Terms, TokenHash, is_name,
+};
 
 /// The size as JSON beyond which only revocations are added. kvctl reads 512 KiB of a backup to find its header.
 pub const MAX_REGISTRY_BYTES: usize = 384 * 1024;
@@ -21,7 +27,10 @@ const REVOKED_PER_LINE: usize = 200;
 /// A version must leave room for later ones. The limit is wide, because a node's clock may have been years ahead.
 const MAX_VERSION_LEAD_MICROS: u64 = 100 * 366 * 86_400 * 1_000_000;
 
-/// The lines of a token file that carry a copy. Release 0.8.0 reads them as comments.
+/// The lines that kvctl, kvnode and the playbooks put into a token file for themselves.
+const SYSTEM_LINES: [&str; 4] = [KVCTL_TOKEN, PROMETHEUS_TOKEN, PLAYBOOKS_TOKEN, "admin"];
+
+/// The lines of a token file that carry a copy.
 const TOKEN_LINE_START: &str = "#cluster-token ";
 const REVOKED_LINE_START: &str = "#cluster-revoked ";
 const LINES_COMMENT: &str = "# A copy of what the cluster keeps. Deleting one of these lines revokes nothing.\n";
@@ -70,6 +79,18 @@ impl TokenDefinition {
         self.grants.iter().map(|grant| grant.role).max().unwrap_or(Role::Metrics)
     }
 
+    /// Returns the token's name, which an older secret has without its suffix.
+    #[must_use]
+    pub fn base_name(&self) -> &str {
+        self.name.trim_end_matches(PREVIOUS_SUFFIX)
+    }
+
+    /// Whether a rotation has replaced this secret.
+    #[must_use]
+    pub fn is_previous(&self) -> bool {
+        self.name.ends_with(PREVIOUS_SUFFIX)
+    }
+
     /// Returns its line for a token file, which has room for only one grant.
     #[must_use]
     pub fn to_entry(&self) -> Option<Entry> {
@@ -88,6 +109,11 @@ impl TokenDefinition {
         check_grants(&self.grants)
     }
 
+    /// Returns the id of a token whose first secret this is.
+    pub(super) fn derive_id(&self) -> String {
+        short_hash(TokenHash::of(format!("{} {}", self.base_name(), self.hash).as_bytes()))
+    }
+
     /// Like [`Self::check`], and refuses what no change may add to a registry.
     pub(super) fn check_new(&self) -> Result<(), String> {
         self.check()?;
@@ -102,7 +128,21 @@ impl TokenDefinition {
     }
 }
 
-/// One version of a token. Of two versions, the greater is the newer.
+/// Who may change a token.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum TokenOwner {
+    /// The commands `create`, `update` and `rotate`.
+    #[default]
+    Commands,
+    /// An entry under `tokens:` in a file. The commands can only revoke it.
+    Declared,
+    /// kvctl, kvnode, the playbooks or the chart. Pruning spares it.
+    System,
+}
+
+/// One version of one secret of a token.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct StoredToken {
@@ -118,13 +158,44 @@ pub struct StoredToken {
     /// line, so that the file's owner can still narrow or remove the token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<String>,
+    /// The token's id, which its other secrets share. A line of the token file, or a token that release 0.9.0 stored,
+    /// gets one with its next change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The version in which the token got its grants, if that is not `version`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grants_version: Option<u64>,
+    /// Absent for `commands`.
+    #[serde(default, skip_serializing_if = "is_owned_by_commands")]
+    pub owner: TokenOwner,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_owned_by_commands(owner: &TokenOwner) -> bool {
+    *owner == TokenOwner::Commands
 }
 
 impl StoredToken {
+    /// Returns the id that the token has, or will get. Concurrent changes agree on it.
+    pub(super) fn token_id(&self) -> String {
+        self.id.clone().unwrap_or_else(|| self.token.derive_id())
+    }
+
+    /// Returns the grants after their version, so that the greater value is the newer.
+    pub(super) fn versioned_grants(&self) -> (u64, &Vec<Grant>) {
+        (self.grants_version.unwrap_or(self.version), &self.token.grants)
+    }
+
+    /// Whether both are secrets of one token. Without ids, only the names `NAME` and `NAME.previous` say so.
+    pub(super) fn has_same_token(&self, other: &Self) -> bool {
+        let is_rotation = || self.token.name != other.token.name && self.token.base_name() == other.token.base_name();
+        self.token.hash == other.token.hash || (self.id == other.id && (self.id.is_some() || is_rotation()))
+    }
+
     /// Checks that a merge may add this version to a registry.
     pub fn check_mergeable(&self, now_micros: u64) -> Result<(), String> {
         self.token.check_new()?;
-        if self.version > now_micros.saturating_add(MAX_VERSION_LEAD_MICROS) {
+        if self.version.max(self.versioned_grants().0) > now_micros.saturating_add(MAX_VERSION_LEAD_MICROS) {
             return Err(format!("the version of {} lies more than a century in the future", self.token.name));
         }
         Ok(())
@@ -135,7 +206,8 @@ impl From<&Entry> for StoredToken {
     fn from(entry: &Entry) -> Self {
         let grant = Grant { role: entry.role, prefix: entry.prefix().unwrap_or_default().into_owned() };
         let token = TokenDefinition::new(entry.owner(), entry.hash, vec![grant], entry.terms());
-        Self { version: 0, token, created_by: None, line: Some(short_hash(TokenHash::of(entry.line().as_bytes()))) }
+        let line = Some(short_hash(TokenHash::of(entry.line().as_bytes())));
+        Self { version: 0, token, created_by: None, line, id: None, grants_version: None, owner: TokenOwner::Commands }
     }
 }
 
@@ -143,9 +215,9 @@ impl From<&Entry> for StoredToken {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct TokenRegistry {
-    /// The newest version of each token that is not revoked.
+    /// The newest version of each secret that is not revoked.
     pub tokens: Vec<StoredToken>,
-    /// The first 16 hexadecimal digits of the hash of each revoked token.
+    /// The first 16 hexadecimal digits of the hash of each revoked secret, and the id of each revoked token.
     pub revoked: BTreeSet<String>,
 }
 
@@ -183,12 +255,33 @@ impl TokenRegistry {
     /// Returns the copy that knows all that either of the two does. Its tokens are sorted by hash.
     #[must_use]
     pub fn merged(&self, other: &Self) -> Self {
+        let all = || self.tokens.iter().chain(&other.tokens);
         let mut merged = Self { tokens: Vec::new(), revoked: &self.revoked | &other.revoked };
-        let mut newest: BTreeMap<TokenHash, &StoredToken> = BTreeMap::new();
-        for stored in self.tokens.iter().chain(&other.tokens).filter(|stored| !merged.is_revoked(stored.token.hash)) {
-            newest.entry(stored.token.hash).and_modify(|known| *known = stored.max(known)).or_insert(stored);
+        let mut grants_by_id = BTreeMap::new();
+        for (id, stored) in all().filter_map(|stored| Some((stored.id.as_ref()?, stored))) {
+            if merged.revoked.contains(id) {
+                merged.revoked.insert(short_hash(stored.token.hash));
+            }
+            let grants = stored.versioned_grants();
+            grants_by_id.entry(id).and_modify(|known| *known = grants.max(*known)).or_insert(grants);
         }
-        merged.tokens = newest.into_values().cloned().collect();
+
+        // Of two records of one version, the one that has not passed through release 0.9.0 wins.
+        let mut newest = BTreeMap::new();
+        for stored in all().filter(|stored| !merged.is_revoked(stored.token.hash)) {
+            let ranked = (stored.version, stored.id.is_some(), stored);
+            newest.entry(stored.token.hash).and_modify(|known| *known = ranked.max(*known)).or_insert(ranked);
+        }
+
+        for (_, _, stored) in newest.into_values() {
+            let mut stored = stored.clone();
+            let token_grants = stored.id.as_ref().map(|id| grants_by_id[id]);
+            if let Some((version, grants)) = token_grants.filter(|grants| *grants != stored.versioned_grants()) {
+                stored.grants_version = Some(version);
+                stored.token.grants.clone_from(grants);
+            }
+            merged.tokens.push(stored);
+        }
         merged
     }
 
@@ -211,6 +304,7 @@ impl TokenRegistry {
         let replaced: BTreeSet<TokenHash> = kept.iter().map(|stored| stored.token.hash).collect();
         accepted.retain(|line| !replaced.contains(&line.token.hash));
         accepted.extend(kept);
+        assign_lines_to_system(&mut accepted, |name| SYSTEM_LINES.contains(&name));
         accepted
     }
 
@@ -223,8 +317,8 @@ impl TokenRegistry {
     /// Checks a copy that does not come from a node.
     pub fn check(&self) -> Result<(), String> {
         let is_short_hash = |text: &String| hex::decode_to_slice(text, &mut [0; REVOKED_HASH_BYTES]).is_ok();
-        if !self.revoked.iter().all(is_short_hash) {
-            return Err(format!("a revoked hash has {} hexadecimal digits", 2 * REVOKED_HASH_BYTES));
+        if !self.revoked.iter().chain(self.tokens.iter().filter_map(|stored| stored.id.as_ref())).all(is_short_hash) {
+            return Err(format!("a revoked hash or an id has {} hexadecimal digits", 2 * REVOKED_HASH_BYTES));
         }
         for stored in &self.tokens {
             stored.token.check()?;
@@ -261,6 +355,15 @@ impl TokenRegistry {
         self.tokens.extend(read.tokens);
         self.revoked.extend(read.revoked);
         Ok(())
+    }
+}
+
+/// Sets the owner of the token file's lines that `is_system` names, unless a change has recorded one.
+pub(super) fn assign_lines_to_system(accepted: &mut [StoredToken], is_system: impl Fn(&str) -> bool) {
+    for stored in accepted.iter_mut().filter(|stored| stored.line.is_some() && stored.id.is_none()) {
+        if is_system(stored.token.base_name()) {
+            stored.owner = TokenOwner::System;
+        }
     }
 }
 

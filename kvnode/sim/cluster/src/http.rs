@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::history::WriteId;
 use crate::nodes::API_PORT;
 use crate::run::{Rule, Sim};
-use crate::{failing_nodes, promptness};
+use crate::{failing_nodes, promptness, tokens};
 
 /// Three times the daemon's default deadline of an operation.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -66,6 +66,11 @@ impl SimRequest {
         self
     }
 
+    /// Replaces the admin token that every request has in a plan with tokens.
+    pub(crate) fn token(self, secret: &str) -> Self {
+        self.header("authorization", &format!("Bearer {secret}"))
+    }
+
     pub(crate) fn body(self, body: String) -> Self {
         Self { body, ..self }
     }
@@ -103,7 +108,9 @@ impl SimRequest {
         let address = format!("{}:{API_PORT}", sim.nodes.get(node).host.ip());
         let connecting = time::until(time::now() + Duration::from_secs(1), TcpStream::connect(&address));
         let mut stream = connecting.await.and_then(Result::ok).ok_or(SendFailure::NotSent)?;
-        let Self { line, headers, body, expires_at, .. } = self;
+        let lacks_token = sim.plan.has_tokens && !self.headers.contains("authorization: ");
+        let with_token = lacks_token.then(|| self.clone().token(tokens::ROOT_SECRET));
+        let Self { line, headers, body, expires_at, .. } = with_token.as_ref().unwrap_or(self);
         expires_at.iter().for_each(|at| stream.expire_at(*at));
         let length = body.len();
         let text = format!(

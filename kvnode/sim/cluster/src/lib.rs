@@ -6,6 +6,7 @@
 //! `retries` repeats requests as the shipped clients do, and `promptness` bounds their waits.
 //! `failed_puts` bounds how late a put can take effect, and `late_messages` delivers requests after their timeout.
 //! `health` checks the verdict against the faults, and `failing_nodes` against what the clients saw.
+//! `tokens` changes tokens and tries their secrets.
 //! `scale` measures large clusters. `docs/internals/simulator.md` says how to use it.
 
 mod ambush;
@@ -36,6 +37,7 @@ mod stores;
 #[cfg(test)]
 mod tests;
 mod themes;
+mod tokens;
 mod update_history;
 mod updates;
 mod watchers;

@@ -25,6 +25,7 @@ use tempfile::TempDir;
 
 use crate::plan::{Plan, node_name};
 use crate::run::{Rule, Sim, sleep_millis};
+use crate::tokens;
 
 pub(crate) const API_PORT: u16 = 8080;
 /// 32 zero bytes.
@@ -136,7 +137,7 @@ fn configure(plan: &Plan, index: usize, hosts: &[Host], root: &Path) -> Config {
         files.iter().map(|(flag, suffix)| format!("--{flag}={}", file(suffix).display())).collect();
     let settings = format!(
         "--name={name} --zone={} --listen-api={ip}:{API_PORT} --listen-peer={ip}:7946 --listen-gossip={ip}:7947 \
-         --authentication=off --cache-size=64MiB --engine=sled",
+         --cache-size=64MiB --engine=sled",
         &name[..1]
     );
     flags.extend(settings.split(' ').map(str::to_owned));
@@ -147,6 +148,12 @@ fn configure(plan: &Plan, index: usize, hosts: &[Host], root: &Path) -> Config {
             format!("--partitions={}", plan.partitions),
             format!("--replicas={}", plan.replicas),
         ]);
+    }
+    if plan.has_tokens {
+        certificates::write_private(&file("tokens"), tokens::token_file().as_bytes()).expect("written");
+        flags.push(format!("--tokens-file={}", file("tokens").display()));
+    } else {
+        flags.push("--authentication=off".to_owned());
     }
     flags.extend(plan.has_short_hints.then(|| "--hint-age=2s".to_owned()));
     let mut raw = RawSettings::default();

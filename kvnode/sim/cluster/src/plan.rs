@@ -188,6 +188,8 @@ pub(crate) struct Plan {
     pub(crate) steps: Vec<ScenarioStep>,
     /// Whether a new cluster replaces this one at the end, as after a restore.
     pub(crate) has_successor: bool,
+    /// Whether the nodes require tokens, and operators change them.
+    pub(crate) has_tokens: bool,
     /// The safeguard that is switched off.
     pub(crate) without: Option<Safeguard>,
 }
@@ -297,6 +299,7 @@ impl Plan {
             workload,
             steps,
             has_successor,
+            has_tokens: theme_number == 9,
             // The rings of release 0.8.0 and earlier start without a GC horizon.
             without: (seed % 4 == 3 && !has_successor).then_some(Safeguard::FirstHorizon),
         };

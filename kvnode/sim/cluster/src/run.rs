@@ -24,7 +24,7 @@ use crate::nodes::SimNodes;
 use crate::plan::{NODE_NAMES, Plan};
 use crate::promptness::Promptness;
 use crate::stores::DurableStores;
-use crate::{clients, faults, health, operator, recovery, updates, watchers};
+use crate::{clients, faults, health, operator, recovery, tokens, updates, watchers};
 
 /// A rule that a run can violate. Guarantees are numbered as in `docs/guarantees.md`.
 ///
@@ -91,6 +91,10 @@ pub(crate) enum Rule {
     Counts,
     /// After at most three GC runs, no node stores anything for a deleted or expired key.
     Garbage,
+    /// Five seconds after a change of a token was acknowledged, a node that has had a quorum for as long serves no
+    /// request that the change forbids, unless a later or concurrent change allows it. It accepts every valid secret.
+    /// A revoked admin can only revoke.
+    Tokens,
     /// No task panics, and no node stops except for a fault that was injected into its disk or store.
     NoCrash,
 }
@@ -294,6 +298,9 @@ async fn run_scenario(sim: Rc<Sim>) {
     if recovery::form_cluster(&sim).await {
         clients::start(&sim);
         let watchers = watchers::start(&sim);
+        if sim.plan.has_tokens {
+            tokens::start(&sim);
+        }
         kvsim_world::spawn(operator::poll_status_routes(Rc::clone(&sim)));
         kvsim_world::spawn(health::monitor(Rc::clone(&sim)));
         kvsim_world::spawn(failing_nodes::monitor(Rc::clone(&sim)));

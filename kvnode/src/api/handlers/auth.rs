@@ -16,8 +16,9 @@ use http::{HeaderMap, HeaderValue, header};
 
 use super::action::ApiAction;
 use super::forwarded::TrustedProxies;
-use crate::api::problem::{ApiError, FORBIDDEN, NOT_AUTHENTICATED};
+use crate::api::problem::{ApiError, FORBIDDEN, NOT_AUTHENTICATED, TOKENS_INCOMPLETE, UNCONFIRMED};
 use crate::api::tokens::{AcceptedTokens, Role, Terms, TokenHash};
+use crate::api::types::Outcome;
 use crate::node::service::ExpiryClock;
 use crate::runtime::clock;
 
@@ -145,7 +146,7 @@ impl AccessPolicy {
         if self.is_expired(terms) {
             let detail = format!("the token expired at {}", terms.expiry_text().unwrap_or_default());
             return Err(not_authenticated(detail, INVALID_TOKEN_CHALLENGE)
-                .with_hint("ask an operator for a new one: kvctl token rotate NAME --expires 90d"));
+                .with_hint("ask an operator for a new one; see: kvctl token list"));
         }
         if held < role {
             return Err(forbidden(role, held));
@@ -176,7 +177,7 @@ impl AccessPolicy {
             if accepted.terms.is_expired(now) {
                 tracing::warn!(token, at, "a token has expired; rotate or revoke it");
             } else if accepted.terms.expires_soon(now) {
-                tracing::warn!(token, at, "a token expires soon; replace it: kvctl token rotate NAME --expires 90d");
+                tracing::warn!(token, at, "a token expires soon; for the next step, see: kvctl token list");
             }
         }
     }
@@ -184,6 +185,17 @@ impl AccessPolicy {
 
 pub(super) fn unknown_token_error() -> ApiError {
     not_authenticated("the token is unknown, or has been revoked", INVALID_TOKEN_CHALLENGE)
+}
+
+/// Refuses a request whose token this node cannot judge yet. If it `may_be_retry`, another node may have applied it.
+pub(super) fn incomplete_tokens_error(may_be_retry: bool) -> ApiError {
+    let detail = "this node started with an empty store, and has not learned the cluster's tokens from a quorum yet";
+    let error = if may_be_retry {
+        ApiError::new(UNCONFIRMED, detail).with_outcome(Outcome::Unknown)
+    } else {
+        ApiError::new(TOKENS_INCOMPLETE, detail)
+    };
+    error.with_hint("send the same request to another node")
 }
 
 /// Extracts the token from `Authorization: Bearer …`. The scheme is case-insensitive.

@@ -215,7 +215,16 @@ impl<S: NodeService> Api<S> {
     ) -> Result<Caller, ApiError> {
         let is_open_metrics = action == ApiAction::Metrics && self.shared.access.metrics_are_open();
         let required_role = if is_open_metrics { None } else { action.role() };
-        let mut grant = self.authenticate(required_role, parts)?;
+        let knows_tokens = self.node.knows_tokens();
+        let grant = self.authenticate(required_role, parts);
+        if !knows_tokens && parts.headers.contains_key(header::AUTHORIZATION) {
+            // Without a ring, keys are refused later with an error that says so.
+            let serves_keys = action.is_on_keys() && self.node.is_closed().is_some();
+            if grant.is_err() || serves_keys || action == ApiAction::ExportTokens {
+                return Err(super::auth::incomplete_tokens_error(may_have_idempotency_key(action, Role::Write, parts)));
+            }
+        }
+        let mut grant = grant?;
         grant.account.count_request();
 
         scope::keep_role(action, parts, grant.role);

@@ -105,12 +105,9 @@ fn change_error(error: TokenChangeError) -> ApiError {
     match error {
         TokenChangeError::Refused(TokenRefusal::Invalid(reason)) => ApiError::new(INVALID_BODY, reason),
         TokenChangeError::Refused(refusal) => ApiError::new(TOKEN_CONFLICT, refusal.to_string()),
-        TokenChangeError::OldNodes(names) => {
-            ApiError::new(TOKEN_CONFLICT, format!("release 0.8.0 still runs on {}", names.join(", ")))
-                .with_hint("finish the upgrade, or change the nodes' token files")
-        }
         TokenChangeError::NoQuorum(names) => {
-            ApiError::new(QUORUM_UNAVAILABLE, format!("this request needs a quorum, which lacks {}", names.join(", ")))
+            let lacking = if names.is_empty() { "a ring".to_owned() } else { names.join(", ") };
+            ApiError::new(QUORUM_UNAVAILABLE, format!("this request needs a quorum, which lacks {lacking}"))
                 .with_hint("only a revocation, and a backup with --consistency one, work without a quorum")
         }
         TokenChangeError::CallerRefused => auth::unknown_token_error(),

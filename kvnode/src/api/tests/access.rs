@@ -36,6 +36,29 @@ async fn closed_cluster_serves_only_the_restore_of_an_admin() {
 }
 
 #[tokio::test]
+async fn node_that_lacks_the_tokens_serves_no_key_and_calls_no_token_invalid() {
+    let node = FakeNode::default();
+    node.state.lock().lacks_tokens = true;
+    let api = api(&node, Limits::default());
+    let status = async |line: &str, secret: &str, idempotency_key: Option<&str>| {
+        let authorization = format!("Bearer {secret}");
+        let mut headers = vec![("authorization", &*authorization)];
+        headers.extend(idempotency_key.map(|key| ("idempotency-key", key)));
+        send_request(&api, line, &headers, "").await.status.as_u16()
+    };
+
+    for secret in [&*token(Role::Admin), "unknown"] {
+        for line in ["PUT /v1/kv/k", "GET /v1/kv/k", "GET /v1/kv", "GET /v1/terraform/a", "GET /v1/kv-tokens"] {
+            assert_eq!(status(line, secret, None).await, 503, "{line}");
+        }
+        assert_eq!(status("PUT /v1/kv/k", secret, Some("retry")).await, 504, "another node may have applied it");
+    }
+    for line in ["GET /v1/nodes", "GET /metrics"] {
+        assert_eq!([status(line, &token(Role::Admin), None).await, status(line, "unknown", None).await], [200, 503]);
+    }
+}
+
+#[tokio::test]
 async fn node_without_a_ring_does_not_report_a_retry_as_not_applied() {
     let node = FakeNode::default();
     node.state.lock().has_no_ring = true;
@@ -168,7 +191,8 @@ async fn each_request_needs_one_grant_that_covers_it() {
 fn only_token(grants: &str, terms: Terms) -> Tokens {
     let grants = grants.split(' ').map(|text| Grant::parse(text).unwrap()).collect();
     let token = TokenDefinition::new("app", TokenHash::of(b"secret"), grants, terms);
-    let tokens = vec![StoredToken { version: 1, token, created_by: None, line: None }];
+    let tokens =
+        vec![serde_json::from_value::<StoredToken>(serde_json::json!({ "version": 1, "token": token })).unwrap()];
     Tokens::new(Vec::new(), TokenRegistry { tokens, ..TokenRegistry::default() })
 }
 

@@ -46,6 +46,7 @@ pub(super) struct FakeState {
     stamps: u64,
     pub(super) is_closed: bool,
     pub(super) has_no_ring: bool,
+    pub(super) lacks_tokens: bool,
     /// The failure of every data operation, and whether the operation may have been applied.
     pub(super) failure: Option<(FailureKind, bool)>,
     /// Number of operations that succeed before the disk is reported full.
@@ -310,6 +311,10 @@ impl NodeService for FakeNode {
 
     fn cluster_id(&self) -> Option<ClusterId> {
         self.view().cluster
+    }
+
+    fn knows_tokens(&self) -> bool {
+        !self.state.lock().lacks_tokens
     }
 
     fn is_closed(&self) -> Option<bool> {

@@ -41,12 +41,9 @@ impl CredentialReports {
     }
 
     /// Returns all reports by node id. The time since a peer's report arrived is added to its `unchanged_seconds`.
-    pub(super) fn all(
-        &self,
-        local: &LocalIdentity,
-        token_expiries: BTreeMap<String, Option<u64>>,
-    ) -> BTreeMap<String, CredentialReport> {
-        let own = CredentialReport { token_expiries, ..self.own(local) };
+    pub(super) fn all(&self, local: &LocalIdentity, tokens: CredentialReport) -> BTreeMap<String, CredentialReport> {
+        let CredentialReport { token_expiries, declared_tokens, token_registry_bytes, .. } = tokens;
+        let own = CredentialReport { token_expiries, declared_tokens, token_registry_bytes, ..self.own(local) };
         let mut reports = BTreeMap::new();
         for (peer, (report, received_at)) in &*self.peers.lock() {
             let unchanged_seconds = report.unchanged_seconds.saturating_add(received_at.elapsed().as_secs());

@@ -148,7 +148,7 @@ pub(in crate::node) fn assess_cached(status: &Arc<StatusState>) -> HealthDocumen
     let mut failures: BTreeMap<_, _> =
         status.reported_failures.lock().iter().map(|(peer, failures)| (peer.to_string(), failures.clone())).collect();
     failures.insert(status.id.to_string(), report::local_failures(status));
-    let credentials = status.credentials.all(&status.members.local, status.tokens.expiries());
+    let credentials = status.credentials.all(&status.members.local, status.tokens.report());
     let is_closed = status.replica.ring().is_some_and(|ring| ring.is_closed());
     assess_with_details(&facts, &NodeDetails { slowness, credentials, failures, is_closed })
 }

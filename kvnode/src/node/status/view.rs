@@ -244,7 +244,9 @@ pub(in crate::node) fn liveness(status: &StatusState) -> Vec<ProbeCheck> {
 
 /// Runs the `/readyz` checks.
 pub(in crate::node) fn readiness(status: &StatusState) -> Vec<ProbeCheck> {
-    let ring_failure = describe_ring_failure(status);
+    let lacks_tokens = !status.tokens.is_complete() && rebuild_progress(status).is_none();
+    let ring_failure = describe_ring_failure(status)
+        .or_else(|| lacks_tokens.then(|| "it has not learned the cluster's tokens from a quorum yet".to_owned()));
 
     let draining = status
         .members

@@ -12,7 +12,9 @@ use kvnode_api::tokens::{
 };
 use protocol::id::NodeId;
 
-use super::exchange::{self, Comparison, EXCHANGE_TIMEOUT, TokenRequest, compare_and_persist, connected_peers};
+use super::exchange::{
+    self, ComparedCopies, Comparison, EXCHANGE_TIMEOUT, TokenRequest, compare_and_persist, connected_peers,
+};
 use super::state::TokenState;
 use crate::node::admin::TokenChangeError;
 use crate::runtime::clock;
@@ -22,11 +24,12 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 const TURN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(in crate::node) async fn list(state: &TokenState, caller: Option<TokenHash>) -> TokenListDocument {
-    let (replies, is_stored) = compare_and_persist(state, &connected_peers(state), Comparison::WithUses).await;
-    let nodes = describe_nodes(state, replies.keys(), is_stored);
+    let copies = compare_and_persist(state, &connected_peers(state), Comparison::WithUses).await;
+    let nodes = describe_nodes(state, &copies);
 
     let mut ages: BTreeMap<TokenHash, u64> = BTreeMap::new();
-    for TokenUse { hash, seconds_ago } in replies.into_values().flatten().chain(state.uses()) {
+    for TokenUse { hash, seconds_ago } in copies.replies.into_values().flat_map(|reply| reply.uses).chain(state.uses())
+    {
         ages.entry(hash).and_modify(|age| *age = seconds_ago.min(*age)).or_insert(seconds_ago);
     }
     let uses = ages.into_iter().map(|(hash, seconds_ago)| TokenUse { hash, seconds_ago }).collect();
@@ -37,8 +40,8 @@ pub(in crate::node) async fn list(state: &TokenState, caller: Option<TokenHash>)
 
 /// Returns a copy that has every change which a quorum has stored.
 pub(in crate::node) async fn read_quorum(state: &TokenState) -> Result<TokenRegistry, TokenChangeError> {
-    let (replies, is_stored) = compare_and_persist(state, &connected_peers(state), Comparison::Fingerprint).await;
-    let nodes = describe_nodes(state, replies.keys(), is_stored);
+    let copies = compare_and_persist(state, &connected_peers(state), Comparison::Fingerprint).await;
+    let nodes = describe_nodes(state, &copies);
     if nodes.has_quorum { Ok(state.registry()) } else { Err(TokenChangeError::NoQuorum(nodes.missing)) }
 }
 
@@ -88,11 +91,8 @@ async fn execute_in_turn(
     change: &TokenChange,
     caller: Option<TokenHash>,
 ) -> Result<TokenChangeDocument, TokenChangeError> {
-    let (replies, is_stored) = compare_and_persist(state, peers, Comparison::Fingerprint).await;
-    let before = describe_nodes(state, replies.keys(), is_stored);
-    if !before.too_old.is_empty() {
-        return Err(TokenChangeError::OldNodes(before.too_old));
-    }
+    let copies = compare_and_persist(state, peers, Comparison::Fingerprint).await;
+    let before = describe_nodes(state, &copies);
     if change.needs_quorum() && !before.has_quorum {
         return Err(TokenChangeError::NoQuorum(before.missing));
     }
@@ -109,9 +109,9 @@ async fn execute_in_turn(
     state.merge(&decision.delta);
 
     // A peer that could not store its copy is sent the change too, because it still applies it.
-    let (replies, is_stored) = compare_and_persist(state, peers, Comparison::Push).await;
-    let nodes = describe_nodes(state, replies.keys(), is_stored);
-    if nodes.current.is_empty() {
+    let copies = compare_and_persist(state, peers, Comparison::Push).await;
+    let nodes = describe_nodes(state, &copies);
+    if copies.replies.is_empty() && !copies.is_stored {
         return Err(TokenChangeError::NotStored);
     }
     Ok(TokenChangeDocument { effects: decision.effects, registry: state.registry(), nodes })
@@ -123,21 +123,12 @@ fn is_admin(state: &TokenState, hash: TokenHash, now_micros: u64) -> bool {
     token.is_some_and(|token| token.role == Role::Admin && !token.terms.is_expired(now_micros / 1_000_000))
 }
 
-/// Sorts the nodes by whether they have stored the current tokens.
-fn describe_nodes<'a>(state: &TokenState, peers: impl Iterator<Item = &'a NodeId>, is_stored: bool) -> TokenNodes {
-    let current: BTreeSet<NodeId> = peers.copied().chain(is_stored.then_some(state.members.id)).collect();
+/// Sorts the nodes by whether they vouch for the current tokens.
+fn describe_nodes(state: &TokenState, copies: &ComparedCopies) -> TokenNodes {
     let all: BTreeSet<_> = exchange::known_nodes(state).into_iter().map(|(id, name)| (name, id)).collect();
-
-    let has_quorum = !current.is_empty() && state.replica.has_quorums_among(|node| current.contains(&node));
-    let mut nodes = TokenNodes { has_quorum, ..TokenNodes::default() };
+    let mut nodes = TokenNodes { has_quorum: copies.has_quorum(state), ..TokenNodes::default() };
     for (name, id) in all {
-        if current.contains(&id) {
-            nodes.current.push(name);
-        } else if state.peers.lacks_tokens(id) {
-            nodes.too_old.push(name);
-        } else {
-            nodes.missing.push(name);
-        }
+        if copies.is_vouched_for_by(state, id) { &mut nodes.current } else { &mut nodes.missing }.push(name);
     }
     nodes
 }

@@ -20,6 +20,7 @@ use crate::peer::{PeerReply, PeerRequest, Responder, TrafficClass};
 use crate::runtime::clock;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+const INCOMPLETE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The time in which a peer must answer and store a copy.
 pub(super) const EXCHANGE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a turn lasts if its change does not end it: longer than the exchanges of one change.
@@ -40,11 +41,36 @@ pub(super) enum TokenRequest {
 }
 
 #[derive(Serialize, Deserialize)]
-struct CompareReply {
+pub(super) struct CompareReply {
     fingerprint: String,
     /// The peer's copy, unless it has the caller's fingerprint.
     registry: Option<TokenRegistry>,
-    uses: Vec<TokenUse>,
+    pub(super) uses: Vec<TokenUse>,
+    /// Whether the peer is no part of a quorum; see `state`.
+    #[serde(default)]
+    is_incomplete: bool,
+}
+
+/// The result of comparing this node's copy with its peers'.
+pub(super) struct ComparedCopies {
+    /// The peers that have stored all that this node knew.
+    pub(super) replies: BTreeMap<NodeId, CompareReply>,
+    /// Whether this node has stored what it knows now.
+    pub(super) is_stored: bool,
+}
+
+impl ComparedCopies {
+    /// Whether a node has stored the copy, and counts towards a quorum.
+    pub(super) fn is_vouched_for_by(&self, state: &TokenState, node: NodeId) -> bool {
+        if node == state.members.id {
+            return self.is_stored && state.is_complete();
+        }
+        self.replies.get(&node).is_some_and(|reply| !reply.is_incomplete)
+    }
+
+    pub(super) fn has_quorum(&self, state: &TokenState) -> bool {
+        state.replica.ring().is_some() && state.replica.has_quorums_among(|node| self.is_vouched_for_by(state, node))
+    }
 }
 
 /// The first request of a comparison.
@@ -71,15 +97,33 @@ pub(in crate::node) async fn run(state: Arc<TokenState>) {
         let regular = round.checked_rem(peers.len()).map(|position| peers[position]);
         peers.retain(|peer| !compared.contains_key(peer) || Some(*peer) == regular);
 
-        let (replies, _is_stored) = compare_and_persist(&state, &peers, Comparison::Fingerprint).await;
-        compared.extend(replies.into_keys().map(|peer| (peer, fingerprint.clone())));
+        let copies = compare_and_persist(&state, &peers, Comparison::Fingerprint).await;
+        compared.extend(copies.replies.into_keys().map(|peer| (peer, fingerprint.clone())));
     }
+}
+
+/// Returns once this node's copy is complete.
+pub(in crate::node) async fn complete_copy(state: Arc<TokenState>) {
+    while !state.is_complete() {
+        if state.replica.ring().is_some() {
+            catch_up(&state).await;
+        }
+        clock::sleep(INCOMPLETE_RETRY_INTERVAL).await;
+    }
+    state.mark_complete(true);
 }
 
 /// Merges the copies of all peers that respond in time.
 pub(in crate::node) async fn catch_up(state: &TokenState) {
-    compare_and_persist(state, &connected_peers(state), Comparison::Fingerprint).await;
+    let copies = compare_and_persist(state, &connected_peers(state), Comparison::Fingerprint).await;
     set_clock(state);
+
+    // After a forced recovery no quorum may be left. The copies of all nodes then hold all that has survived.
+    let has_merged = |id: NodeId| id == state.members.id || copies.replies.contains_key(&id);
+    let has_merged_all = state.replica.ring().is_some_and(|ring| ring.nodes().iter().all(|node| has_merged(node.id)));
+    if copies.has_quorum(state) || has_merged_all {
+        state.mark_complete(copies.is_stored);
+    }
 }
 
 fn set_clock(state: &TokenState) {
@@ -97,27 +141,25 @@ pub(super) fn known_nodes(state: &TokenState) -> BTreeMap<NodeId, String> {
     nodes
 }
 
-/// Returns the peers that are connected and keep a registry, sorted by id.
+/// Returns the connected peers, sorted by id.
 pub(super) fn connected_peers(state: &TokenState) -> Vec<NodeId> {
-    let keeps_registry = |peer: &NodeId| state.peers.is_connected(*peer) && !state.peers.lacks_tokens(*peer);
-    known_nodes(state).into_keys().filter(|peer| *peer != state.members.id).filter(keeps_registry).collect()
+    let peers = known_nodes(state).into_keys().filter(|peer| *peer != state.members.id);
+    peers.filter(|peer| state.peers.is_connected(*peer)).collect()
 }
 
-/// Returns the peers that have stored all that this node knew, each with its uses, and whether this node has stored
-/// what it knows now.
 pub(super) async fn compare_and_persist(
     state: &TokenState,
     peers: &[NodeId],
     comparison: Comparison,
-) -> (BTreeMap<NodeId, Vec<TokenUse>>, bool) {
+) -> ComparedCopies {
     let deadline = clock::monotonic_now() + EXCHANGE_TIMEOUT;
     let comparisons = peers.iter().map(async |peer| Some((*peer, compare(state, *peer, comparison, deadline).await?)));
     let replies = join_all(comparisons).await.into_iter().flatten().collect();
     let stored = clock::until(clock::monotonic_now() + EXCHANGE_TIMEOUT, state.persist()).await;
-    (replies, stored == Some(Ok(())))
+    ComparedCopies { replies, is_stored: stored == Some(Ok(())) }
 }
 
-async fn compare(state: &TokenState, peer: NodeId, comparison: Comparison, deadline: Instant) -> Option<Vec<TokenUse>> {
+async fn compare(state: &TokenState, peer: NodeId, comparison: Comparison, deadline: Instant) -> Option<CompareReply> {
     let mut sends_copy = comparison == Comparison::Push;
     loop {
         let copy = state.copy();
@@ -131,7 +173,7 @@ async fn compare(state: &TokenState, peer: NodeId, comparison: Comparison, deadl
             state.merge(registry);
         }
         if sends_copy || reply.fingerprint == state.copy().fingerprint {
-            return Some(reply.uses);
+            return Some(CompareReply { registry: None, ..reply });
         }
         sends_copy = true;
     }
@@ -176,9 +218,12 @@ async fn answer(state: &TokenState, message: &[u8]) -> Option<bytes::Bytes> {
             if let Some(registry) = &registry {
                 state.merge(registry);
             }
+            // In this order, a copy from before the node was complete is never reported as complete.
+            let is_incomplete = !state.is_complete();
             let copy = state.copy();
             state.persist().await.ok()?;
             Some(encode(&CompareReply {
+                is_incomplete,
                 registry: (copy.fingerprint != fingerprint).then(|| copy.registry.clone()),
                 fingerprint: copy.fingerprint.clone(),
                 uses: if wants_uses { state.uses() } else { Vec::new() },

@@ -1,17 +1,22 @@
 //! This node's token file and its copy of the registry, from which it derives the tokens that the API accepts.
 //!
 //! A change takes effect before it is stored, so that a full or hanging disk does not keep a revoked token valid.
+//!
+//! A node that starts with an empty store may have stored changes before, and so been part of their quorum. Its copy
+//! is therefore *incomplete* until it has merged those of a quorum. The nodes of the first ring have missed nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
-use kvnode_api::credentials::fingerprint;
+use kvnode_api::credentials::{CredentialReport, fingerprint};
 use kvnode_api::tokens::{
-    AcceptedTokens, Entry, MACHINE_TOKENS, StoredToken, TokenHash, TokenRegistry, TokenUse, Tokens,
+    AcceptedTokens, MACHINE_TOKENS, StoredToken, TokenHash, TokenOwner, TokenRegistry, TokenUse, Tokens,
 };
 use parking_lot::Mutex;
+use protocol::id::EpochNumber;
 use tokio::sync::oneshot;
 
 use crate::node::admin::expiry_clock::ExpiryClock;
@@ -25,22 +30,28 @@ use crate::storage::Storage;
 
 /// The document that holds the registry as JSON.
 const DOCUMENT: &str = "tokens";
+/// The document that says whether the copy is complete. Without it, a store that has a ring is.
+const COMPLETENESS_DOCUMENT: &str = "tokens-complete";
+const COMPLETE: &[u8] = b"true";
+const INCOMPLETE: &[u8] = b"false";
 
 /// One version of the registry.
 pub(super) struct RegistryCopy {
     pub(super) registry: TokenRegistry,
     pub(super) fingerprint: String,
+    bytes: usize,
 }
 
 impl RegistryCopy {
     fn new(registry: TokenRegistry) -> Arc<Self> {
-        Arc::new(Self { fingerprint: fingerprint(&registry.to_json()), registry })
+        let json = registry.to_json();
+        Arc::new(Self { fingerprint: fingerprint(&json), bytes: json.len(), registry })
     }
 }
 
 /// The inputs from which the accepted tokens are derived.
 struct Sources {
-    file: Vec<Entry>,
+    file: Tokens,
     copy: Arc<RegistryCopy>,
 }
 
@@ -53,6 +64,7 @@ pub(in crate::node) struct TokenState {
     pub(in crate::node) accepted: Arc<ArcSwap<AcceptedTokens>>,
     pub(in crate::node) clock: Arc<ExpiryClock>,
     sources: Mutex<Sources>,
+    is_complete: AtomicBool,
     /// The fingerprint of the copy on disk. It is locked until a write ends, so at most one is queued.
     stored: Arc<tokio::sync::Mutex<String>>,
     last_uses: Mutex<BTreeMap<TokenHash, Instant>>,
@@ -70,6 +82,14 @@ impl TokenState {
         let registry =
             stored.map(|json| serde_json::from_slice(&json)).transpose().map_err(LoadError::CorruptTokens)?;
         let copy = RegistryCopy::new(registry.unwrap_or_default());
+
+        let completeness = parts.storage.document(COMPLETENESS_DOCUMENT).map_err(LoadError::Store)?;
+        let is_complete = !parts.uses_tokens || completeness.map_or(replica.ring().is_some(), |it| it == COMPLETE);
+        if !is_complete {
+            // The store writes in order, so this is durable before any ring is.
+            parts.storage.put_document(COMPLETENESS_DOCUMENT, INCOMPLETE.into(), drop);
+        }
+
         Ok(Self {
             members: Arc::clone(members),
             replica: Arc::clone(replica),
@@ -79,10 +99,27 @@ impl TokenState {
             accepted: Arc::default(),
             clock: Arc::default(),
             stored: Arc::new(tokio::sync::Mutex::new(copy.fingerprint.clone())),
-            sources: Mutex::new(Sources { file: Vec::new(), copy }),
+            sources: Mutex::new(Sources { file: Tokens::default(), copy }),
+            is_complete: AtomicBool::new(is_complete),
             last_uses: Mutex::default(),
             turn: Mutex::default(),
         })
+    }
+
+    /// Whether this node can vouch for its copy, to clients and as part of a quorum.
+    pub(in crate::node) fn is_complete(&self) -> bool {
+        let is_in_first_ring = || {
+            let ring = self.replica.ring();
+            ring.is_some_and(|ring| ring.number() == EpochNumber(1) && ring.node(self.members.id).is_some())
+        };
+        self.is_complete.load(Ordering::Acquire) || is_in_first_ring()
+    }
+
+    /// Records that the copy is complete. If the store fails, the node merges a quorum again after its restart.
+    pub(super) fn mark_complete(&self, is_copy_stored: bool) {
+        if !self.is_complete.swap(true, Ordering::Release) && is_copy_stored {
+            self.storage.put_document(COMPLETENESS_DOCUMENT, COMPLETE.into(), drop);
+        }
     }
 
     pub(super) fn copy(&self) -> Arc<RegistryCopy> {
@@ -96,7 +133,7 @@ impl TokenState {
     /// Returns the accepted tokens, except those that only this machine has, and the registry that they go with.
     pub(super) fn list(&self) -> (Vec<StoredToken>, Arc<RegistryCopy>) {
         let sources = self.sources.lock();
-        let mut tokens = sources.copy.registry.with_file(&sources.file);
+        let mut tokens = sources.file.accepted_with(&sources.copy.registry);
         tokens.retain(|stored| !MACHINE_TOKENS.contains(&stored.token.name.as_str()));
         (tokens, Arc::clone(&sources.copy))
     }
@@ -104,7 +141,7 @@ impl TokenState {
     /// Replaces the file's tokens, and merges the copy that it carries.
     pub(in crate::node) fn set_file(&self, file: &Tokens) {
         let mut sources = self.sources.lock();
-        sources.file = file.entries().to_vec();
+        sources.file.clone_from(file);
         sources.copy = RegistryCopy::new(sources.copy.registry.merged(file.registry()));
         self.publish(&sources);
     }
@@ -119,7 +156,7 @@ impl TokenState {
     }
 
     fn publish(&self, sources: &Sources) {
-        let accepted = AcceptedTokens::new(sources.copy.registry.with_file(&sources.file));
+        let accepted = AcceptedTokens::new(sources.file.accepted_with(&sources.copy.registry));
         let replaced = self.accepted.swap(Arc::new(accepted));
         self.record_uses_of(&replaced);
 
@@ -166,8 +203,15 @@ impl TokenState {
         self.last_uses.lock().iter().map(|(hash, at)| TokenUse { hash: *hash, seconds_ago: age(at) }).collect()
     }
 
-    /// Returns the expiry of every accepted token, by name.
-    pub(in crate::node) fn expiries(&self) -> BTreeMap<String, Option<u64>> {
-        self.accepted.load().all().iter().map(|token| (token.name.clone(), token.terms.expires_at)).collect()
+    /// Returns the part of the health report that is about tokens.
+    pub(in crate::node) fn report(&self) -> CredentialReport {
+        let (accepted, copy) = (self.accepted.load(), self.copy());
+        let declared = copy.registry.tokens.iter().filter(|stored| stored.owner == TokenOwner::Declared);
+        CredentialReport {
+            token_expiries: accepted.all().iter().map(|token| (token.name.clone(), token.terms.expires_at)).collect(),
+            declared_tokens: declared.map(|stored| stored.token.name.clone()).collect(),
+            token_registry_bytes: copy.bytes,
+            ..CredentialReport::default()
+        }
     }
 }

@@ -28,7 +28,7 @@ use super::clocks::{ClockReference, PeerClockEstimate};
 use super::handshake::LocalIdentity;
 use super::latency::{LatencyRecorder, PeerLatency};
 use super::tls::PeerTls;
-use super::wire::{ConnectionPurpose, TOKENS_WIRE_VERSION};
+use super::wire::ConnectionPurpose;
 use super::{CallError, PeerIdentity, PeerReply, PeerRequest, ReplySink, TrafficClass};
 use crate::runtime::clock;
 use crate::runtime::tasks::Tasks;
@@ -346,13 +346,9 @@ impl PeerPool {
     }
 
     /// Returns the wire version of the last handshake with a peer; 0 before the first.
+    #[cfg(test)]
     pub(super) fn wire_version(&self, peer: NodeId) -> u16 {
         self.peers.load().get(&peer).map_or(0, |peer| peer.state.wire_version.load(Ordering::Relaxed))
-    }
-
-    /// Whether a peer ran release 0.8.0 at its last handshake, which does not understand `Tokens`.
-    pub(crate) fn lacks_tokens(&self, peer: NodeId) -> bool {
-        (1..TOKENS_WIRE_VERSION).contains(&self.wire_version(peer))
     }
 
     /// Returns a peer's recent read latency; `None` until there are enough samples.

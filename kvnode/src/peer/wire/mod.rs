@@ -36,8 +36,6 @@ type Reader = protocol::reader::Reader<Bytes, Malformed>;
 pub(crate) const WIRE_VERSION: u16 = 6;
 /// The oldest supported version: that of the previous release.
 pub(crate) const OLDEST_WIRE_VERSION: u16 = 6;
-/// The first version with `Tokens`.
-pub(crate) const TOKENS_WIRE_VERSION: u16 = 6;
 
 /// Names the release whose newest wire version is `version`.
 pub(crate) fn describe_release(version: u16) -> &'static str {

@@ -152,7 +152,7 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
     let own_session = &session.without_overrides();
     Box::pin(tokens.compare(own_session, target)).await?;
     let exit = bring_up(session).await?;
-    let store = Box::pin(TokenStore::open(own_session, target)).await?;
+    let store = Box::pin(TokenStore::open_for_change(own_session, target)).await?;
     Box::pin(tokens.apply(session, &store, |differences| differences.print_after_report(session, true))).await?;
     Ok(exit)
 }

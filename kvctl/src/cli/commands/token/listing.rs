@@ -5,7 +5,7 @@
 use std::num::NonZeroU32;
 
 use kvnode_api::times;
-use kvnode_api::tokens::{PREVIOUS_SUFFIX, Role, StoredToken, TokenDefinition, TokenListDocument};
+use kvnode_api::tokens::{Role, StoredToken, TokenListDocument, TokenOwner, format_rotation_command};
 use kvnode_runtime::clock;
 use serde::Serialize;
 
@@ -32,6 +32,7 @@ struct TokenRow {
     pacing: Option<&'static str>,
     /// `file` or `cluster`.
     source: &'static str,
+    owner: TokenOwner,
     #[serde(skip_serializing_if = "Option::is_none")]
     created_by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -43,7 +44,10 @@ struct TokenRow {
 }
 
 impl TokenRow {
-    fn new(StoredToken { version, token, created_by, line }: &StoredToken, listing: &TokenListDocument) -> Self {
+    fn new(
+        StoredToken { version, token, created_by, line, owner, .. }: &StoredToken,
+        listing: &TokenListDocument,
+    ) -> Self {
         let (prefix, keys_cell) = match token.grants.as_slice() {
             [grant] if grant.prefix.is_empty() => (None, "all".to_owned()),
             [grant] => {
@@ -61,6 +65,7 @@ impl TokenRow {
             rate: token.rate,
             pacing: token.unpaced.then_some("off"),
             source: if line.is_some() { "file" } else { "cluster" },
+            owner: *owner,
             created_by: created_by.clone(),
             changed_at: times::moment(*version).filter(|_| *version > 0),
             last_used_seconds_ago: listing.uses.iter().find(|it| it.hash == token.hash).map(|it| it.seconds_ago),
@@ -75,13 +80,17 @@ impl TokenRow {
         let expiry = self.expires_at.unwrap_or_else(|| "never".to_owned());
         let used =
             self.last_used_seconds_ago.map_or_else(|| unused.to_owned(), |age| format!("{} ago", format_age(age)));
-        let origin = self.created_by.map_or_else(|| self.source.to_owned(), |creator| format!("created by {creator}"));
+        let origin = match (self.owner, self.created_by) {
+            (TokenOwner::Declared, _) => "declared".to_owned(),
+            (_, Some(creator)) => format!("created by {creator}"),
+            (_, None) => self.source.to_owned(),
+        };
         [self.name, self.role, self.keys_cell, expiry, rate, used, origin]
     }
 }
 
 pub(super) fn print(session: &Session, listing: &TokenListDocument) -> Result<(), CommandError> {
-    listing.tokens.iter().for_each(|stored| note_expiry(session, &stored.token));
+    listing.tokens.iter().for_each(|stored| note_expiry(session, stored));
     if !listing.nodes.missing.is_empty() {
         session.ui.note(format!("{} did not respond, so uses there are missing", listing.nodes.missing.join(", ")));
     }
@@ -110,14 +119,15 @@ fn draw_columns<const COLUMNS: usize>(columns: [usize; COLUMNS], cells: &[[Strin
     draw_table(columns.map(|column| headings[column]), &rows)
 }
 
-fn note_expiry(session: &Session, token: &TokenDefinition) {
+fn note_expiry(session: &Session, StoredToken { token, owner, .. }: &StoredToken) {
     let (name, terms, now) = (&token.name, token.terms(), clock::wall_seconds());
     // A token that was rotated has its replacement already.
-    if !name.ends_with(PREVIOUS_SUFFIX)
+    if !token.is_previous()
         && (terms.is_expired(now) || terms.expires_soon(now))
         && let Some(at) = terms.expiry_text()
     {
         let verb = if terms.is_expired(now) { "expired" } else { "expires" };
-        session.ui.note(format!("the token of {name} {verb} at {at}: kvctl token rotate {name} --expires 90d"));
+        let command = format_rotation_command(name, *owner == TokenOwner::Declared);
+        session.ui.note(format!("the token of {name} {verb} at {at}: {command}"));
     }
 }

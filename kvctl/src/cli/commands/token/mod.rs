@@ -35,10 +35,10 @@ pub enum Command {
     /// List the tokens with their last use; the secrets are not stored
     #[command(after_help = "Example:\n  kvctl token list")]
     List,
-    /// Change a token's grants or limits, and keep its secret
+    /// Change a token's grants or limits, and keep its secrets
     #[command(after_help = "Example:\n  kvctl token update shop --allow read:config/ --allow write:shop/ --rate 500")]
     Update(TokenUpdateArgs),
-    /// Replace a token; the old one works until `token revoke NAME.previous`, unless --end-old is given
+    /// Give a token a new secret; the old one works until `token revoke NAME.previous`, unless --end-old is given
     #[command(after_help = "Example:\n  kvctl token rotate shop --expires 90d")]
     Rotate(TokenRotateArgs),
     /// Revoke a token for good, together with NAME.previous

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvclient::{Client, Config, Options};
+use kvnode_api::tokens::{Role, Token};
 use serde_json::{Value, json};
 use testkit::wait::eventually;
 
@@ -73,6 +74,14 @@ fn listed(local: &LocalTestCluster, name: &str) -> Value {
         .unwrap_or_default()
 }
 
+/// Adds a line to a token file, as `kvnode make-token` and earlier releases of kvctl do. Returns the secret.
+pub(crate) fn add_line(file: &std::path::Path, name_and_prefix: &str) -> String {
+    let secret = Token::from_random(Role::Read, rand::random());
+    let text = format!("{}read {name_and_prefix} {}\n", fs::read_to_string(file).expect("readable"), secret.hash());
+    fs::write(file, text).expect("written");
+    secret.secret_text().to_owned()
+}
+
 fn delete_stores(local: &LocalTestCluster) {
     local.kill(local.pids().values());
     for node in ["a1", "b1", "c1"] {
@@ -103,6 +112,8 @@ fn any_admin_changes_tokens_without_a_state_directory() {
     let (rotated, _) = alice.exits(0, "token rotate shop");
     assert!(listed(&local, "shop")["last_used_seconds_ago"].is_null(), "each secret has its own last use");
     assert_eq!([status(&local, &shop, "other/a"), status(&local, &rotated, "other/a")], [200, 200]);
+    alice.exits(0, "token update shop --allow read:other/b");
+    assert_eq!([status(&local, &shop, "other/a"), status(&local, &rotated, "other/a")], [403, 403]);
 
     let (_, note) = alice.exits(0, "token revoke shop");
     assert!(note.contains("shop was in use") && note.contains("shop.previous was in use"), "{note}");
@@ -150,8 +161,8 @@ fn operators_at_once_lose_no_change() {
 fn a_revocation_reaches_a_node_that_was_down_and_works_without_a_quorum() {
     let local = LocalTestCluster::started();
     let alice = RemoteOperator::new(&local, "alice");
-    let [first, second, third] =
-        ["first", "second", "third"].map(|name| local.succeeds(&format!("token create {name}")));
+    let [first, second, third, fourth] =
+        ["first", "second", "third", "fourth"].map(|name| local.succeeds(&format!("token create {name}")));
 
     local.kill([&local.pids()["c1"]]);
     assert!(alice.exits(0, "token revoke first").1.contains("c1 did not respond"));
@@ -166,9 +177,40 @@ fn a_revocation_reaches_a_node_that_was_down_and_works_without_a_quorum() {
 
     local.succeeds("cluster down");
     assert!(local.exits(0, "token revoke third").contains("no node is running"));
-    let fourth = local.succeeds("token create fourth --allow read:a/ --allow read:b/");
+    fs::write(local.path("tokens.yaml"), format!("tokens:\n{}", local.succeeds("token generate new --out new")))
+        .unwrap();
+    for line in
+        ["token create other", "token rotate fourth", "token update fourth --rate 5", "token apply -f tokens.yaml"]
+    {
+        assert!(local.exits(1, line).contains("needs a quorum"), "{line}");
+    }
     local.succeeds("cluster up");
     assert_eq!([&first, &second, &third, &fourth].map(|token| status(&local, token, "b/k")), [401, 401, 401, 200]);
+}
+
+#[test]
+fn a_node_with_an_empty_store_judges_no_token_until_it_has_merged_a_quorum() {
+    let local = LocalTestCluster::started();
+    let in_file = add_line(&local.dir().join("tokens"), "in-file");
+    local.succeeds("certs sync");
+    let old_file = fs::read(local.dir().join("tokens")).unwrap();
+    let shop = local.succeeds("token create shop");
+    local.succeeds("token revoke in-file");
+    let reads = [(&*shop, "k"), (&*in_file, "k")];
+
+    local.succeeds("cluster down");
+    fs::write(local.dir().join("tokens"), old_file).unwrap();
+    fs::remove_dir_all(local.dir().join("a1/data")).unwrap();
+    // Its new id may survive a restart, and one peer is no quorum.
+    for line in ["node start b1", "node start a1", "node stop a1 --accept-outage --yes", "node start a1"] {
+        local.run(&format!("{line} --timeout 3s"));
+    }
+    eventually("a1 answers", || read_statuses(&local, &[0], &reads) != [[0], [0]]);
+    assert_eq!(read_statuses(&local, &[0, 1], &reads), [[503, 200], [503, 401]]);
+    assert!(local.exits(1, "token create other").contains("needs a quorum"));
+
+    local.succeeds("cluster up");
+    assert_eq!(read_statuses(&local, &[0, 1, 2], &reads), [[200; 3], [401; 3]]);
 }
 
 #[test]

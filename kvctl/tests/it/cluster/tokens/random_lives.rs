@@ -1,4 +1,4 @@
-//! Two operators change tokens on real nodes, between crashes, pauses, old state directories and restores.
+//! Two operators change tokens on real nodes, by commands and through a file, between crashes, pauses, old state directories and restores.
 //!
 //! After each step, every node that runs must accept exactly the tokens that were reported as valid. `KVSTORE_SEED` repeats the
 //! steps.
@@ -6,22 +6,31 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use kvnode_api::tokens::TokenHash;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use serde_json::json;
 use testkit::wait::eventually;
 
-use super::{LocalTestCluster, RemoteOperator, delete_stores, read_statuses};
+use super::{LocalTestCluster, RemoteOperator, add_line, delete_stores, read_statuses};
 
 const NODES: [&str; 3] = ["a1", "b1", "c1"];
+
+struct LiveToken {
+    /// The newest first.
+    secrets: Vec<String>,
+    prefix: String,
+    is_declared: bool,
+}
 
 struct Life {
     local: LocalTestCluster,
     alice: RemoteOperator,
     random: StdRng,
-    /// The oracle: each valid token's secret and prefix, by name.
-    live: BTreeMap<String, (String, String)>,
+    /// The oracle: the valid tokens, by name.
+    live: BTreeMap<String, LiveToken>,
     dead: Vec<String>,
     old_files: Vec<Vec<u8>>,
     /// The node that is down, with its pid if it is only paused.
@@ -36,22 +45,57 @@ impl Life {
     fn change_a_token(&mut self, step: usize) {
         let prefix = format!("p{step}/");
         let name = self.live.keys().nth(self.random.random_range(0..self.live.len() + 2)).cloned();
-        let Some((name, (secret, old_prefix))) = name.and_then(|name| self.live.remove_entry(&name)) else {
-            let secret = self.send(&format!("token create t{step} --prefix {prefix}"));
-            return drop(self.live.insert(format!("t{step}"), (secret, prefix)));
-        };
-        match self.random.random_range(0..3) {
-            0 => {
-                self.send(&format!("token update {name} --allow read:{prefix}"));
-                return drop(self.live.insert(name, (secret, prefix)));
+        match name.and_then(|name| self.live.remove_entry(&name)) {
+            Some((name, token)) if self.random.random_ratio(1, 6) => {
+                self.send(&format!("token revoke {name}"));
+                self.dead.extend(token.secrets);
             }
-            1 => {
-                let new = self.send(&format!("token rotate {name} --end-old"));
-                self.live.insert(name, (new, old_prefix));
+            Some((name, token)) if token.is_declared => self.change_an_entry(name, token, prefix),
+            Some((name, token)) => self.change_by_command(name, token, prefix),
+            None => {
+                let secrets = vec![self.send(&format!("token create t{step} --prefix {prefix}"))];
+                self.live.insert(format!("t{step}"), LiveToken { secrets, prefix, is_declared: false });
             }
-            _ => drop(self.send(&format!("token revoke {name}"))),
         }
-        self.dead.push(secret);
+    }
+
+    fn change_by_command(&mut self, name: String, mut token: LiveToken, prefix: String) {
+        if self.random.random() {
+            self.send(&format!("token update {name} --allow read:{prefix}"));
+            token.prefix = prefix;
+        } else if token.secrets.len() == 1 {
+            token.secrets.insert(0, self.send(&format!("token rotate {name}")));
+        } else {
+            self.send(&format!("token revoke {name}.previous"));
+            self.dead.extend(token.secrets.pop());
+        }
+        self.live.insert(name, token);
+    }
+
+    /// Changes the grants of an entry, rotates it, ends its rotation or replaces its secrets.
+    fn change_an_entry(&mut self, name: String, mut token: LiveToken, prefix: String) {
+        self.alice.exits(13, &format!("token rotate {name}"));
+        let new = format!("secret-of-{prefix}");
+        match self.random.random_range(0..4) {
+            0 => token.prefix = prefix,
+            1 => self.dead.extend(std::mem::replace(&mut token.secrets, vec![new])),
+            _ if token.secrets.len() == 2 => self.dead.extend(token.secrets.pop()),
+            _ => token.secrets.insert(0, new),
+        }
+        self.live.insert(name, token);
+        self.apply_entries();
+    }
+
+    fn apply_entries(&mut self) {
+        let entry = |(name, token): (&String, &LiveToken)| {
+            let hashes: Vec<_> = token.secrets.iter().map(|secret| TokenHash::of(secret.as_bytes())).collect();
+            json!({ "name": name, "hash": hashes, "allow": [format!("read:{}", token.prefix)] })
+        };
+        let entries: Vec<_> = self.live.iter().filter(|(_, token)| token.is_declared).map(entry).collect();
+        let file = self.local.path("tokens.yaml");
+        fs::write(&file, format!("tokens: {}\n", json!(entries))).expect("written");
+        self.send(&format!("token apply -f {}", file.display()));
+        self.send(&format!("token apply -f {} --dry-run", file.display()));
     }
 
     fn take_a_node_down(&mut self) {
@@ -92,8 +136,10 @@ impl Life {
     fn wrong_reads(&self) -> Vec<String> {
         let mut expected: Vec<(&str, String, u16)> =
             self.dead.iter().map(|secret| (&**secret, "k".into(), 401)).collect();
-        for (secret, prefix) in self.live.values() {
-            expected.extend([(&**secret, format!("{prefix}k"), 200), (&**secret, "k".into(), 403)]);
+        for LiveToken { secrets, prefix, .. } in self.live.values() {
+            for secret in secrets {
+                expected.extend([(&**secret, format!("{prefix}k"), 200), (&**secret, "k".into(), 403)]);
+            }
         }
         let nodes: Vec<usize> = (0..3).filter(|node| self.down.is_none_or(|(down, _)| down != *node)).collect();
         let reads: Vec<(&str, &str)> = expected.iter().map(|(secret, key, _)| (*secret, key.as_str())).collect();
@@ -106,16 +152,19 @@ impl Life {
 fn run_life(seed: u64, steps: usize) {
     let local = LocalTestCluster::started();
     let alice = RemoteOperator::new(&local, "alice");
-    // Tokens of the file, which a stopped cluster gets.
-    local.succeeds("cluster down");
-    let in_file =
-        |name: &str| (name.to_owned(), (local.succeeds(&format!("token create {name} --prefix f/")), "f/".into()));
-    let live = ["f1", "f2", "f3"].map(in_file).into();
-    local.succeeds("cluster up");
+    let mut live = BTreeMap::new();
+    for name in ["line1", "line2", "entry1", "entry2", "entry3"] {
+        let is_declared = name.starts_with("entry");
+        let secret =
+            if is_declared { name.into() } else { add_line(&local.dir().join("tokens"), &format!("{name}@f/")) };
+        live.insert(name.to_owned(), LiveToken { secrets: vec![secret], prefix: "f/".into(), is_declared });
+    }
+    local.succeeds("certs sync");
 
     let (random, old_files) =
         (StdRng::seed_from_u64(seed), vec![fs::read(local.dir().join("tokens")).expect("readable")]);
     let mut life = Life { local, alice, random, live, dead: Vec::new(), old_files, down: None };
+    life.apply_entries();
     for step in 0..steps {
         match life.random.random_range(0..10) {
             _ if step % 15 == 14 => life.recover(true),
@@ -126,7 +175,7 @@ fn run_life(seed: u64, steps: usize) {
         assert_eq!(life.wrong_reads(), [""; 0], "seed {seed}, step {step}");
     }
     life.recover(false);
-    assert!(!life.dead.is_empty() && life.wrong_reads().is_empty(), "seed {seed}");
+    assert_eq!(life.wrong_reads(), [""; 0], "seed {seed}");
 }
 
 #[test]

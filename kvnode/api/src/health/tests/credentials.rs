@@ -63,6 +63,22 @@ fn token_advice_first_revokes_a_previous_token_that_blocks_the_rotation() {
 }
 
 #[test]
+fn advice_for_a_declared_token_does_not_rotate_it() {
+    let declare = |it: &mut CredentialReport| {
+        it.token_expiries = [("shop".to_owned(), Some(in_days(3).unsigned_abs()))].into();
+        it.declared_tokens = ["shop".to_owned()].into();
+    };
+    check(1, declare, "Healthy, token_expiry, token generate shop --expires 90d --out shop.new.token");
+}
+
+#[test]
+fn a_registry_is_reported_from_four_fifths_of_its_limit() {
+    let threshold = (4 * crate::tokens::MAX_REGISTRY_BYTES).div_ceil(5);
+    check(1, |it| it.token_registry_bytes = threshold - 1, "Healthy");
+    check(1, |it| it.token_registry_bytes = threshold, "Healthy, token_registry_size, token list");
+}
+
+#[test]
 fn differences_become_warnings_once_delivery_should_have_ended() {
     let differ = |name: &'static str, seconds| {
         move |it: &mut CredentialReport| {

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::tokens::{Entry, Terms, Tokens};
+use crate::tokens::{Entry, MAX_NAME, Role, Terms, Tokens};
+
+mod concurrency;
+mod entries;
 
 const NOW_MICROS: u64 = 1_800_000_000_000_000;
 
@@ -40,6 +43,11 @@ fn rotate(name: &str, secret: &str) -> TokenChange {
 
 fn revoke(name: &str) -> TokenChange {
     TokenChange::Revoke { name: name.to_owned(), if_hash: None }
+}
+
+fn record_of_0_9_0(version: u64, token: TokenDefinition) -> StoredToken {
+    let owner = crate::tokens::TokenOwner::Commands;
+    StoredToken { version, token, created_by: None, line: None, id: None, grants_version: None, owner }
 }
 
 /// A node's disk, a state directory, or without a file a backup.
@@ -118,7 +126,14 @@ fn refusals_change_nothing() {
         let before = node.registry.clone();
         assert_eq!((node.change(&change), &node.registry), (Err(expected), &before));
     }
-    for change in [create("root-of-this-machine", "read"), create("a b", "read"), update("shop", "admin read")] {
+    for change in [
+        create("root-of-this-machine", "read"),
+        create("a b", "read"),
+        update("shop", "admin read"),
+        create("other.previous", "read"),
+        update("shop.previous", "admin"),
+        rotate("shop.previous", "third"),
+    ] {
         assert!(matches!(node.change(&change), Err(TokenRefusal::Invalid(_))), "{change:?}");
     }
 }
@@ -180,10 +195,12 @@ fn full_lists_refuse_new_tokens_but_no_revocation() {
         (1..MAX_TOKENS).map(|at| token(&format!("application-{at}"), "read:config/ write:a/")).collect();
     node.change(&TokenChange::Apply { tokens, prune: false }).unwrap();
     assert_eq!(node.change(&create("more", "read")), Err(TokenRefusal::TooMany));
-    assert_eq!(node.change(&rotate("application-1", "new")), Err(TokenRefusal::TooMany));
 
     node.change(&revoke("application-1")).unwrap();
-    node.registry.revoked.extend((0..5000_u64).map(|number| format!("{number:016x}")));
+    node.change(&create("last", "read")).unwrap();
+    assert_eq!(node.change(&rotate("last", "new")), Err(TokenRefusal::TooMany));
+    node.change(&revoke("last")).unwrap();
+    node.registry.revoked.extend((0..3000_u64).map(|number| format!("{number:016x}")));
     node.change(&create("more", "read")).unwrap();
     node.change(&revoke("more")).unwrap();
     node.registry.revoked.extend((0..20_000_u64).map(|number| format!("{number:016x}")));
@@ -316,10 +333,8 @@ proptest! {
 #[test]
 fn a_merge_adds_only_what_a_creation_could() {
     let mut node = Copy::with_file(&[line("kvctl", "admin")]);
-    let copy_with = |version, token| TokenRegistry {
-        tokens: vec![StoredToken { version, token, created_by: None, line: None }],
-        ..TokenRegistry::default()
-    };
+    let copy_with =
+        |version, token| TokenRegistry { tokens: vec![record_of_0_9_0(version, token)], ..TokenRegistry::default() };
     let hidden = token(crate::tokens::MACHINE_TOKENS[0], "admin");
     let without_secret = TokenDefinition { hash: hash(""), ..token("empty", "admin") };
     for (version, token) in [(1, hidden.clone()), (1, without_secret), (u64::MAX, token("frozen", "admin"))] {
@@ -340,4 +355,46 @@ fn the_backup_of_an_overfull_registry_restores() {
 
     let restore = TokenChange::Merge { registry: full.registry.clone() };
     assert_eq!(Copy::with_file(&full.file).change(&restore).as_deref(), Ok("create shop"));
+}
+
+#[test]
+fn only_a_command_that_names_the_older_secret_raises_its_limits() {
+    let values = [0, 2_000_000_000, 2_100_000_000];
+    let edit =
+        |value: u32| TokenEdit { expires_at: Some(value.into()), rate: Some(value / 10_000), ..Default::default() };
+    let lower = |one: u32, other: u32| if one == 0 || other == 0 { one + other } else { one.min(other) };
+    for (first, second) in values.into_iter().flat_map(|first| values.map(|second| (first, second))) {
+        let update = |name: &str| TokenChange::Update { name: name.to_owned(), edit: edit(second) };
+        let rotate_with_edit = TokenChange::Rotate { name: "shop".into(), hash: hash("new"), edit: edit(second) };
+        for (changes, expected) in [
+            (vec![rotate("shop", "new"), update("shop")], [lower(first, second), second]),
+            (vec![rotate_with_edit], [lower(first, second), second]),
+            (vec![rotate("shop", "new"), update("shop.previous")], [second, first]),
+        ] {
+            let mut node = Copy::with_file(&[line("kvctl", "admin")]);
+            node.change(&TokenChange::Create { token: edit(first).apply_to(&token("shop", "read")) }).unwrap();
+            changes.iter().for_each(|change| drop(node.change(change).unwrap()));
+
+            let terms = ["shop", "new"].map(|secret| node.registry.find(hash(secret)).unwrap().token.terms());
+            assert_eq!(
+                terms,
+                expected.map(|value| edit(value).apply_to(&token("shop", "read")).terms()),
+                "{changes:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn secrets_of_release_0_9_0_keep_their_own_grants_until_the_next_change() {
+    let mut node = Copy::with_file(&[line("kvctl", "admin")]);
+    let records = [token("shop", "read:a/"), token("shop.previous", "write")].map(|it| record_of_0_9_0(1, it));
+    node.registry = node.registry.merged(&TokenRegistry { tokens: records.into(), ..TokenRegistry::default() });
+    let both = |node: &Copy| ["shop", "shop.previous"].map(|secret| node.accepted()[&hash(secret)].clone());
+    assert_eq!(both(&node), [grants("read:a/"), grants("write")]);
+
+    let old = node.registry.clone();
+    node.change(&update("shop", "read:b/")).unwrap();
+    node.registry = old.merged(&node.registry);
+    assert_eq!(both(&node), [grants("read:b/"), grants("read:b/")]);
 }

@@ -12,6 +12,7 @@ mod safeguards_of_puts;
 mod safeguards_of_retries;
 mod safeguards_of_rounds;
 mod scale;
+mod tokens;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,6 +68,7 @@ fn scripted_plan(workload: Workload, steps: &[ScenarioStep]) -> Plan {
         workload,
         steps,
         has_successor,
+        has_tokens: false,
         without,
     }
 }
