@@ -259,6 +259,12 @@ fn new_token(flags: &MakeToken) -> Result<(Token, Entry), (&'static str, String)
     if flags.prefix.as_deref() == Some("") {
         return Err(("prefix", "must not be empty; omit it to allow all keys".to_owned()));
     }
+    if let Some(mistake) = flags.prefix.as_deref().and_then(tokens::find_prefix_mistake) {
+        return Err((
+            "prefix",
+            format!("{mistake}; if the keys do begin with this text, put it into the line by hand"),
+        ));
+    }
     let role = Role::from_name(&flags.role).ok_or_else(|| ("role", tokens::LineError::Role.to_string()))?;
     let rate = flags.rate.as_deref().map(tokens::parse_rate).transpose().map_err(|problem| ("rate", problem))?;
     let pacing =

@@ -320,6 +320,7 @@ def token_outside_the_chart() -> None:
     kvctl("token revoke reports")
     assert token_statuses(token, "reports/daily") == {401}
     kvctl("kv delete reports/daily")
+    assert all(row["owner"] == "system" for row in json.loads(kvctl("token list -o json"))), "pruning spares these"
 
 
 def network_policy() -> None:

@@ -3,7 +3,7 @@
 //! AWS keeps the request and the response for weeks, so neither may hold a secret. The node sees the request as coming
 //! from root on its own instance.
 
-use kvnode_api::types::Problem;
+use kvnode_api::types::{Outcome, Problem};
 use serde::de::DeserializeOwned;
 
 use crate::aws::account::connection::AwsTarget;
@@ -43,5 +43,9 @@ pub(crate) async fn call_any_node<T: DeserializeOwned>(
         return serde_json::from_slice(&response).map_err(unreadable);
     }
     let problem: Problem = serde_json::from_slice(&response).map_err(unreadable)?;
-    Err(CommandError::new(if status == 409 { Exit::Refused } else { Exit::Failed }, problem.detail))
+    Err(match status {
+        409 => CommandError::new(Exit::Refused, problem.detail),
+        _ if problem.outcome == Outcome::Unknown => CommandError::new(Exit::Undetermined, problem.detail),
+        _ => CommandError::failed(problem.detail),
+    })
 }

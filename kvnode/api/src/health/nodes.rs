@@ -106,7 +106,7 @@ fn unreachable_condition(facts: &Facts, member: &Member) -> Option<Condition> {
         (format!("{name} serves no reads"), "it has no space to reopen its store, or is still starting".to_owned())
     } else if !member.serves() {
         remedy = advice(format!("wait for {name} to start"), &[]);
-        (format!("{name} is starting"), "it has no ring yet, or its id is not confirmed".to_owned())
+        (format!("{name} is starting"), "it lacks a ring or the tokens, or its id is not confirmed".to_owned())
     } else if !cut_off_peers.is_empty() {
         remedy = advice(format!("check the network and the certificates between {name} and {cut_off_peers}"), &[]);
         (format!("{cut_off_peers} cannot reach {name}"), "there is no peer connection, or gossip is blocked".to_owned())

@@ -121,7 +121,7 @@ pub(super) fn local_report(status: &StatusState) -> NodeReport {
         uptime_seconds: status.started_at.elapsed().as_secs(),
         epoch: epoch.0,
         epoch_lag_seconds,
-        starting: !can_serve,
+        starting: !can_serve || status.tokens.is_starting(),
         draining: status.members.is_draining(),
         keys: statistics.records.saturating_sub(statistics.tombstones),
         store_bytes: statistics.store_bytes,

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -124,6 +125,7 @@ pub(in crate::node) async fn catch_up(state: &TokenState) {
     if copies.has_quorum(state) || has_merged_all {
         state.mark_complete(copies.is_stored);
     }
+    state.has_caught_up.store(true, Ordering::Relaxed);
 }
 
 fn set_clock(state: &TokenState) {

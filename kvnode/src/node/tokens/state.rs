@@ -65,6 +65,8 @@ pub(in crate::node) struct TokenState {
     pub(in crate::node) clock: Arc<ExpiryClock>,
     sources: Mutex<Sources>,
     is_complete: AtomicBool,
+    /// Whether this process has asked its peers for their copies, which it does before it opens its API.
+    pub(super) has_caught_up: AtomicBool,
     /// The fingerprint of the copy on disk. It is locked until a write ends, so at most one is queued.
     stored: Arc<tokio::sync::Mutex<String>>,
     last_uses: Mutex<BTreeMap<TokenHash, Instant>>,
@@ -101,6 +103,7 @@ impl TokenState {
             stored: Arc::new(tokio::sync::Mutex::new(copy.fingerprint.clone())),
             sources: Mutex::new(Sources { file: Tokens::default(), copy }),
             is_complete: AtomicBool::new(is_complete),
+            has_caught_up: AtomicBool::new(!parts.uses_tokens),
             last_uses: Mutex::default(),
             turn: Mutex::default(),
         })
@@ -113,6 +116,11 @@ impl TokenState {
             ring.is_some_and(|ring| ring.number() == EpochNumber(1) && ring.node(self.members.id).is_some())
         };
         self.is_complete.load(Ordering::Acquire) || is_in_first_ring()
+    }
+
+    /// Whether clients are still kept out, because this node is learning the tokens.
+    pub(in crate::node) fn is_starting(&self) -> bool {
+        !self.has_caught_up.load(Ordering::Relaxed) || !self.is_complete()
     }
 
     /// Records that the copy is complete. If the store fails, the node merges a quorum again after its restart.
