@@ -45,6 +45,9 @@ pub struct GlobalArgs {
     /// How long to wait if another command holds the cluster's lock [default: 0s]
     #[arg(long, global = true, hide_short_help = true, value_name = "DURATION", value_parser = units::parse_duration_arg)]
     pub lock_timeout: Option<Duration>,
+    /// Change a cluster in AWS even if the bucket for its lock cannot be created; only if you work alone
+    #[arg(long, global = true, hide_short_help = true)]
+    pub without_lock: bool,
     /// Output format: table, json or jsonl
     #[arg(short, long, global = true, value_enum, value_name = "FORM", default_value_t, hide_possible_values = true)]
     pub output: OutputFormat,
@@ -83,6 +86,8 @@ pub struct Settings {
     pub keep_context: bool,
     /// How long to wait for the cluster's lock.
     pub(crate) lock_timeout: Option<Duration>,
+    /// Whether a change in AWS may go on if the cluster can have no lock.
+    pub(crate) without_lock: bool,
     /// Terminal width in columns; `None` if standard output is not a terminal.
     pub width: Option<usize>,
     /// The output mode that follows from `form`.
@@ -284,6 +289,7 @@ impl Settings {
             reach: overrides,
             keep_context: false,
             lock_timeout: global.lock_timeout,
+            without_lock: global.without_lock,
             width: if stdout_is_terminal { environment.width } else { None },
             output: global.output.output(),
             form: global.output,

@@ -187,8 +187,8 @@ def assert_image_of(chart: Path) -> None:
 
 
 def token_lines() -> list[str]:
-    """Returns the lines of the nodes' token file below its header, which names the format."""
-    return read_secret("kv-tokens")["tokens"].splitlines()[1:]
+    """Returns the lines of the nodes' token file, without the comments that name its format and its owner."""
+    return read_secret("kv-tokens")["tokens"].removesuffix("# the Helm chart owns these tokens\n").splitlines()[1:]
 
 
 @contextmanager
@@ -197,8 +197,7 @@ def same_installation() -> Iterator[None]:
 
     def identity() -> Object:
         secrets: Object = {name: read_secret(name) for name in ("kv-tls", "kv-gossip")}
-        # Release 0.8.0 writes the line of a token with a prefix behind a mark.
-        secrets["kv-tokens"] = [line.removeprefix("# ") for line in token_lines()]
+        secrets["kv-tokens"] = token_lines()
         return versions("services,statefulsets,pvc,secrets", "uid") | secrets | {"id": fetch("/v1/ring")["cluster"]}
 
     await_healthy()

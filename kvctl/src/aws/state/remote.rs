@@ -37,7 +37,7 @@ pub(super) enum LockStatus {
     Held,
     /// Another operator has taken the lock over.
     Lost,
-    /// This identity may not create the bucket, so the command runs without lock and record.
+    /// This identity may not create the bucket, and `--without-lock` lets the command run without lock and record.
     Unavailable,
 }
 
@@ -208,7 +208,6 @@ impl RemoteState {
     }
 
     /// Takes the lock, or renews it if half of its lifetime has passed, as after a long prompt or a suspend.
-    /// If this identity may not create the bucket, the lock is `Unavailable` and the command continues without it.
     pub(super) async fn lock(&mut self) -> Result<(), CommandError> {
         let is_fresh = |lock: &StateLock| lock.expires_at > clock::wall_seconds() + LOCK_LIFETIME.as_secs() / 2;
         match self.status {
@@ -259,8 +258,8 @@ impl RemoteState {
         clock::sleep(BUCKET_RETRY_DELAY.div_f64(self.session.settings.aws.haste)).await;
     }
 
-    /// Sets up the bucket of the record. Returns false if this identity may not, so that the command runs without a
-    /// record. That is an error for a cluster with deletion protection, which is stored in the record.
+    /// Sets up the bucket of the record. Returns false if this identity may not, and has asked to run without a lock.
+    /// That is still an error for a cluster with deletion protection, which is stored in the record.
     async fn create_bucket(&mut self) -> Result<bool, CommandError> {
         let reason = match self.store.ensure_bucket(self.clients(), async || self.pause().await).await {
             Ok(()) => {
@@ -277,6 +276,12 @@ impl RemoteState {
             return Err(CommandError::new(Exit::Credentials, reason)
                 .hint("the cluster was not changed; `deletion_protection` is stored there")
                 .hint(POLICY_HINT));
+        }
+        if !self.session.settings.without_lock {
+            return Err(CommandError::new(Exit::Credentials, reason)
+                .hint("the cluster was not changed; that bucket holds its lock, without which two commands can collide")
+                .hint(POLICY_HINT)
+                .hint("if nobody else changes this cluster, and no pipeline does, add --without-lock"));
         }
         self.session.ui.warn(format!("warning: the cluster is not locked, and its state stays here: {reason}"));
         Ok(false)

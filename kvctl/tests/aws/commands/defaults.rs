@@ -64,6 +64,23 @@ pub(crate) fn check_prerequisites_come_first(bed: &AwsTestBed, engine: &str, kvc
 }
 
 #[test]
+fn refused_state_bucket_stops_a_change_unless_the_operator_works_alone() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    write_spec(&bed, ONE_NODE);
+    deny(&bed, "s3:CreateBucket", "*-state-*");
+    let before = bed.inventory();
+
+    let run = bed.kvctl(UP_FILE);
+    assert!(run.exits(15).stderr.contains("CreateBucket") && run.stderr.contains("--without-lock"), "{run}");
+    assert_eq!(bed.inventory().missing_in(&before), [""; 0]);
+
+    let run = bed.kvctl(&format!("{UP_FILE} --without-lock"));
+    assert!(run.exits(0).stderr.contains("the cluster is not locked"), "{run}");
+    bed.kvctl("cluster down --yes").exits(15);
+    bed.kvctl("cluster down --yes --without-lock").exits(0);
+}
+
+#[test]
 fn refused_role_or_backup_bucket_leaves_nothing_that_is_billed() {
     let Some(bed) = AwsTestBed::start() else { return };
     check_prerequisites_come_first(&bed, "sdk", |line| bed.kvctl(line));

@@ -110,8 +110,10 @@ fn lost_cluster_is_rebuilt_with_its_tokens_and_ca() {
     for name in kept.of_kind("parameter").iter().filter_map(|line| line.split(' ').nth(1)) {
         bed.client().json("ssm", "AmazonSSM.DeleteParameter", &json!({ "Name": name })).json();
     }
+    bed.client().s3("DELETE", "/kvstore-dev-backups-123456789012-us-east-1", "");
     bed.delete_state();
-    assert!(cluster.kvctl("cluster down -f cluster.yaml --delete-data", 13).stderr.contains("deletes the CA"));
+    let refused = cluster.kvctl("cluster down -f cluster.yaml --delete-data", 13);
+    assert!(refused.stderr.contains("deletes the CA"), "{refused}");
     bed.delete_state();
     cluster.kvctl(&format!("{restore} --dry-run"), 10);
     assert!(bed.proxy.changes().is_empty());
