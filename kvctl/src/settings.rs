@@ -86,7 +86,7 @@ pub struct Settings {
     pub keep_context: bool,
     /// How long to wait for the cluster's lock.
     pub(crate) lock_timeout: Option<Duration>,
-    /// Whether a change in AWS may go on if the cluster can have no lock.
+    /// Whether a change in AWS may continue if the cluster can have no lock.
     pub(crate) without_lock: bool,
     /// Terminal width in columns; `None` if standard output is not a terminal.
     pub width: Option<usize>,

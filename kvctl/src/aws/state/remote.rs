@@ -259,7 +259,7 @@ impl RemoteState {
     }
 
     /// Sets up the bucket of the record. Returns false if this identity may not, and has asked to run without a lock.
-    /// That is still an error for a cluster with deletion protection, which is stored in the record.
+    /// A cluster with deletion protection always needs the bucket, because the record stores that setting.
     async fn create_bucket(&mut self) -> Result<bool, CommandError> {
         let reason = match self.store.ensure_bucket(self.clients(), async || self.pause().await).await {
             Ok(()) => {

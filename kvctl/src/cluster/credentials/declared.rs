@@ -52,7 +52,7 @@ impl DeclaredTokens {
 
     /// Compares them with the tokens of a cluster that may not exist yet.
     pub(crate) async fn compare(&self, session: &Session, target: &Target) -> Result<TokenDifferences, CommandError> {
-        if dispatch::cluster_dir(session, target).is_ok_and(|dir| !dir.tokens_file().exists()) {
+        if lacks_token_file(session, target) {
             let none = TokenListDocument::default();
             let decision = token_store::decide(&none, &self.0).map_err(token_store::refusal_error)?;
             return Ok(TokenDifferences::new(&none, &decision.effects));
@@ -149,6 +149,10 @@ impl TokenDifferences {
         }
         session.ui.line(self.render(is_applied))
     }
+}
+
+pub(crate) fn lacks_token_file(session: &Session, target: &Target) -> bool {
+    dispatch::cluster_dir(session, target).is_ok_and(|dir| !dir.tokens_file().exists())
 }
 
 /// Runs a plan or a dry run of `up`, and adds the differences of the declared tokens to its report and exit code.

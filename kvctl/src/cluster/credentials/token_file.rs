@@ -1,7 +1,7 @@
 //! Changes the copy of the registry in the state directory's token file, and delivers that file to the nodes.
 //!
-//! Nodes merge the copy into their own, so new and stopped nodes get it before they reach a peer. Nothing but a
-//! revocation or a restore starts here, because the copy may be outdated.
+//! Nodes merge the copy into their own, so new and stopped nodes get it before they reach a peer. The copy may be
+//! outdated, so only a revocation, a restore and the declared tokens of a new cluster start here.
 
 use kvnode_api::credentials::TOKENS;
 use kvnode_api::tokens::{

@@ -38,6 +38,8 @@ pub(crate) struct TokenStore {
     access: Access,
     /// The tokens when the store was opened.
     pub(crate) listing: TokenListDocument,
+    /// Set by the `up` that has made the token file. Its copy cannot be outdated, so it may take the declared tokens.
+    pub(crate) is_new: bool,
 }
 
 enum Access {
@@ -76,7 +78,7 @@ impl TokenStore {
         let may_use_file = api_session.settings.reach.is_empty();
 
         let failure = match Box::pin(list_through_api(&api_session)).await {
-            Ok((access, listing)) => return Ok(Self { cluster, access, listing }),
+            Ok((access, listing)) => return Ok(Self { cluster, access, listing, is_new: false }),
             Err(failure) => failure,
         };
         match (failure, cluster.filter(|_| may_use_file)) {
@@ -104,7 +106,7 @@ impl TokenStore {
 
     pub(super) fn of_file(cluster: ClusterHandle, reason: &str) -> Result<Self, CommandError> {
         let listing = token_file::list(cluster.dir())?;
-        Ok(Self { cluster: Some(cluster), access: Access::File { reason: reason.to_owned() }, listing })
+        Ok(Self { cluster: Some(cluster), access: Access::File { reason: reason.to_owned() }, listing, is_new: false })
     }
 
     /// Says why the state directory is used, if it is.
@@ -138,6 +140,9 @@ impl TokenStore {
 
     /// Fails unless the node that decides an update or a file's entries will apply them to both secrets of a token.
     pub(super) async fn require_upgraded_nodes(&self, session: &Session) -> Result<(), CommandError> {
+        if self.is_new && self.file_reason().is_some() && self.listing.registry.tokens.is_empty() {
+            return Ok(());
+        }
         self.require_nodes()?;
         let members = match &self.access {
             Access::Api { client, .. } => client.nodes().await?,

@@ -84,6 +84,20 @@ fn new_cluster_is_shared_and_read_only_roles_get_no_secret() {
 }
 
 #[test]
+fn only_a_new_cluster_gets_declared_tokens_without_its_nodes() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let declare =
+        |allow| write_spec(&bed, &format!("tokens: [{{name: shop, hash: {}, allow: [{allow}]}}]\n", "a".repeat(64)));
+    declare("read");
+    bed.kvctl(UP).exits(0);
+    assert!(read_parameter(&bed, "/kvstore-dev/tokens").contains("shop"));
+
+    terminate(&bed, &["a1", "b1", "c1"]);
+    declare("admin");
+    run_expecting_refusal(&bed, "token apply -f cluster.yaml", Vec::new(), 1, &["needs a quorum"]);
+}
+
+#[test]
 #[ignore = "deep: aws"]
 fn policy_of_0_3_0_gives_a_warning_and_an_unshared_cluster() {
     let Some(bed) = AwsTestBed::start() else { return };

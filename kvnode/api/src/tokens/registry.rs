@@ -128,7 +128,7 @@ impl TokenDefinition {
     }
 }
 
-/// Who may change a token.
+/// The owner of a token, which decides what may change it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]

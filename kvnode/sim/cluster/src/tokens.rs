@@ -1,7 +1,7 @@
 //! Operators who change tokens through any node, and applications that try every secret with every prefix it ever had.
 //!
 //! The oracle is the list of changes with their start and their acknowledgement. A change without one may take effect
-//! at any later time. Whether a node has a quorum is judged by its reads.
+//! at any later time. Whether a node has a quorum is taken from its reads.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -187,7 +187,7 @@ pub(super) fn unknown_token_error() -> ApiError {
     not_authenticated("the token is unknown, or has been revoked", INVALID_TOKEN_CHALLENGE)
 }
 
-/// Refuses a request whose token this node cannot judge yet. If it `may_be_retry`, another node may have applied it.
+/// Refuses a request whose token this node cannot check yet. If it `may_be_retry`, another node may have applied it.
 pub(super) fn incomplete_tokens_error(may_be_retry: bool) -> ApiError {
     let detail = "this node started with an empty store, and has not learned the cluster's tokens from a quorum yet";
     let error = if may_be_retry {

@@ -151,8 +151,10 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
     // Tokens that would be refused stop the command before it changes anything else.
     let own_session = &session.without_overrides();
     Box::pin(tokens.compare(own_session, target)).await?;
+    let is_new = declared::lacks_token_file(session, target);
     let exit = bring_up(session).await?;
-    let store = Box::pin(TokenStore::open_for_change(own_session, target)).await?;
+    let mut store = Box::pin(TokenStore::open_for_change(own_session, target)).await?;
+    store.is_new = is_new && exit == Exit::Ok;
     Box::pin(tokens.apply(session, &store, |differences| differences.print_after_report(session, true))).await?;
     Ok(exit)
 }

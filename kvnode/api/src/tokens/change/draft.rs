@@ -20,7 +20,7 @@ pub(super) struct Draft<'a> {
 /// The token to which a secret belongs.
 pub(super) struct TokenIdentity<'a> {
     pub(super) id: String,
-    /// Its secrets before the change.
+    /// The token's secrets before the change.
     pub(super) secrets: Vec<&'a StoredToken>,
 }
 
