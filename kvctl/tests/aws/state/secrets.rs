@@ -89,7 +89,9 @@ fn only_a_new_cluster_gets_declared_tokens_without_its_nodes() {
     let declare =
         |allow| write_spec(&bed, &format!("tokens: [{{name: shop, hash: {}, allow: [{allow}]}}]\n", "a".repeat(64)));
     declare("read");
-    bed.kvctl(UP).exits(0);
+    // These instances have no agent, so the delivery stays unfinished.
+    let run = bed.kvctl(UP);
+    assert!(run.exits(14).stderr.contains("has not reached these instances"), "{run}");
     assert!(read_parameter(&bed, "/kvstore-dev/tokens").contains("shop"));
 
     terminate(&bed, &["a1", "b1", "c1"]);

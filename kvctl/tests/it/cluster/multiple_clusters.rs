@@ -70,7 +70,7 @@ fn no_data_of_another_cluster_is_lost_after_the_selected_one_is_deleted() {
     assert!(local.exits(0, "cluster down local").contains("to start it again: kvctl cluster up local"));
 
     // `up` comes last, because it selects the cluster.
-    for line in ["token create app", "cluster down", "cluster up"] {
+    for line in ["token rotate", "cluster down", "cluster up"] {
         assert!(local.exits(0, line).contains("no cluster is selected, so this command works on local"), "{line}");
     }
     assert_eq!(local.succeeds("kv get precious"), "1");

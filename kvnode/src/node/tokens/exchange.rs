@@ -35,6 +35,8 @@ pub(super) enum TokenRequest {
         fingerprint: String,
         registry: Option<TokenRegistry>,
         wants_uses: bool,
+        #[serde(default)]
+        lacks_ring: bool,
     },
     /// The reply says whether the change with this id has the turn.
     TakeTurn(u64),
@@ -50,6 +52,9 @@ pub(super) struct CompareReply {
     /// Whether the peer is no part of a quorum; see `state`.
     #[serde(default)]
     is_incomplete: bool,
+    /// The ids in the peer's ring, for a caller that has none.
+    #[serde(default)]
+    ring_nodes: Vec<String>,
 }
 
 /// The result of comparing this node's copy with its peers'.
@@ -70,7 +75,14 @@ impl ComparedCopies {
     }
 
     pub(super) fn has_quorum(&self, state: &TokenState) -> bool {
-        state.replica.ring().is_some() && state.replica.has_quorums_among(|node| self.is_vouched_for_by(state, node))
+        if state.replica.ring().is_some() {
+            return state.replica.has_quorums_among(|node| self.is_vouched_for_by(state, node));
+        }
+        // A node that waits to join does not know the partitions, but a whole ring holds a quorum of each.
+        let vouching = self.replies.keys().filter(|node| self.is_vouched_for_by(state, **node));
+        let vouching: Vec<String> = vouching.map(NodeId::to_string).collect();
+        let is_whole_ring = |ids: &[String]| !ids.is_empty() && ids.iter().all(|id| vouching.contains(id));
+        self.replies.values().any(|reply| is_whole_ring(&reply.ring_nodes))
     }
 }
 
@@ -169,6 +181,7 @@ async fn compare(state: &TokenState, peer: NodeId, comparison: Comparison, deadl
             fingerprint: copy.fingerprint.clone(),
             registry: sends_copy.then(|| copy.registry.clone()),
             wants_uses: comparison == Comparison::WithUses,
+            lacks_ring: state.replica.ring().is_none(),
         };
         let reply: CompareReply = call(state, peer, &request, deadline).await?;
         if let Some(registry) = &reply.registry {
@@ -216,7 +229,7 @@ async fn answer(state: &TokenState, message: &[u8]) -> Option<bytes::Bytes> {
             end_turn(state, change);
             Some(encode(&()))
         }
-        TokenRequest::Compare { fingerprint, registry, wants_uses } => {
+        TokenRequest::Compare { fingerprint, registry, wants_uses, lacks_ring } => {
             if let Some(registry) = &registry {
                 state.merge(registry);
             }
@@ -224,8 +237,10 @@ async fn answer(state: &TokenState, message: &[u8]) -> Option<bytes::Bytes> {
             let is_incomplete = !state.is_complete();
             let copy = state.copy();
             state.persist().await.ok()?;
+            let ring = state.replica.ring().filter(|_| lacks_ring);
             Some(encode(&CompareReply {
                 is_incomplete,
+                ring_nodes: ring.iter().flat_map(|ring| ring.nodes()).map(|node| node.id.to_string()).collect(),
                 registry: (copy.fingerprint != fingerprint).then(|| copy.registry.clone()),
                 fingerprint: copy.fingerprint.clone(),
                 uses: if wants_uses { state.uses() } else { Vec::new() },
