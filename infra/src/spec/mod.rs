@@ -17,7 +17,7 @@ mod tree;
 
 use std::fmt;
 
-pub use parse::{DeclaredToken, parse, parse_policy, parse_tokens};
+pub use parse::{DeclaredToken, parse, parse_policy, parse_tokens, parse_version};
 pub use parse::{overrides_nodes_per_zone, parse_with_node_settings, policy_warnings};
 pub use render::render;
 pub use tree::read_yaml;
@@ -61,6 +61,23 @@ pub struct SpecProblem {
 pub struct SpecError {
     /// The errors in the specification; never empty.
     pub problems: Vec<SpecProblem>,
+}
+
+impl SpecError {
+    /// Combines the errors from reading several parts of one file.
+    #[must_use]
+    pub fn merge(errors: impl IntoIterator<Item = Self>) -> Self {
+        let mut problems: Vec<SpecProblem> = Vec::new();
+        for error in errors {
+            // Every part reports a problem of the whole file, such as a syntax error, but once is enough.
+            let is_first = problems.is_empty();
+            problems.extend(error.problems.into_iter().filter(|problem| is_first || !problem.path.is_empty()));
+        }
+
+        debug_assert!(!problems.is_empty(), "at least one part has failed");
+        problems.sort_by_key(|problem| problem.line);
+        Self { problems }
+    }
 }
 
 impl fmt::Display for SpecError {

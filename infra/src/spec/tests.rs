@@ -114,7 +114,7 @@ fn invalid_yaml_reports_its_line() {
     ");
     insta::assert_snapshot!(format_parse_errors("- a\n- b\n"), @r"
     1 problem
-    (not set)    a list is not a mapping; keys: cluster, provider, zones, nodes_per_zone, replicas, partitions, engine, ports, accept_zone_outage, certificate_days, api_certificate, node_settings, tokens
+    (not set)    a list is not a mapping; keys: cluster, provider, zones, nodes_per_zone, replicas, partitions, engine, ports, accept_zone_outage, certificate_days, api_certificate, node_settings, tokens, version
     ");
     insta::assert_snapshot!(format_parse_errors("replicas: 3\nreplicas: 4\n"), @r"
     1 problem

@@ -24,6 +24,9 @@ pub(crate) struct SpecFile {
     pub(crate) node_settings: Option<NodeSettings>,
     /// `None` if the file lacks the key, which leaves the tokens as they are.
     pub(crate) tokens: Option<Vec<TokenDefinition>>,
+    /// The release of the nodes, such as `0.10.0`. `None` if the file lacks the key.
+    #[cfg_attr(not(test), expect(dead_code, reason = "no command reads it yet"))]
+    pub(crate) version: Option<String>,
     path: PathBuf,
     text: String,
     /// Whether it came from standard input or a pipe, which no later command can read.
@@ -36,12 +39,26 @@ impl SpecFile {
     /// # Errors
     /// The file is missing, too large or invalid, or a pipe has delivered no settings.
     pub(crate) fn read(path: &Path) -> Result<Self, CommandError> {
-        let is_stream = is_stdin(path) || path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
         let text = if is_stdin(path) { read_stdin()? } else { read_text(path)? };
-        let parsed = spec::parse_with_node_settings(&text, node_settings::find_problem);
-        let (specification, node_settings) = parsed.map_err(|error| invalid_file_error(path, &error))?;
-        let tokens = declared_tokens::parse(&text).map_err(|error| invalid_file_error(path, &error))?;
-        let file = Self { specification, node_settings, tokens, path: path.to_owned(), text, is_stream };
+        Self::parse(path, text)
+    }
+
+    /// Like [`Self::read`], for text that was already read from `path`.
+    ///
+    /// # Errors
+    /// The text is invalid, or a pipe has delivered no settings. All problems are listed with their line numbers.
+    pub(crate) fn parse(path: &Path, text: String) -> Result<Self, CommandError> {
+        let is_stream = is_stdin(path) || path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
+        let cluster = spec::parse_with_node_settings(&text, node_settings::find_problem);
+        let file = match (cluster, declared_tokens::parse(&text), spec::parse_version(&text)) {
+            (Ok((specification, node_settings)), Ok(tokens), Ok(version)) => {
+                Self { specification, node_settings, tokens, version, path: path.to_owned(), text, is_stream }
+            }
+            (cluster, tokens, version) => {
+                let errors = [cluster.err(), tokens.err(), version.err()];
+                return Err(invalid_file_error(path, &SpecError::merge(errors.into_iter().flatten())));
+            }
+        };
 
         // An empty file means the default cluster, but an empty pipe usually means that its writer failed.
         if is_stream && file.is_empty() {
@@ -146,4 +163,42 @@ fn invalid_file_error(path: &Path, error: &SpecError) -> CommandError {
 
 fn describe(path: &Path) -> String {
     if is_stdin(path) { "standard input".to_owned() } else { path.display().to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<SpecFile, CommandError> {
+        SpecFile::parse(Path::new("cluster.yaml"), text.to_owned())
+    }
+
+    #[test]
+    fn problems_of_all_parts_are_reported_together_by_line() {
+        let parts = [
+            ["version: 0.10.0", "version: 0.10"],
+            ["tokens: []", "tokens: [{name: shop}]"],
+            ["replicas: 3", "replicas: many"],
+            ["node_settings: {cache-size: 1GiB}", "node_settings: {cache-size: big}"],
+        ];
+        for wrong_parts in 0..1_usize << parts.len() {
+            let choice = |index: usize| (wrong_parts >> index) & 1;
+            let lines: Vec<&str> = parts.iter().enumerate().map(|(index, part)| part[choice(index)]).collect();
+
+            let message = parse(&lines.join("\n")).err().map(|error| error.message().to_owned()).unwrap_or_default();
+
+            let reported = message.lines().skip(1).map(|line| line.split_whitespace().nth(1)?.parse().ok());
+            let expected = (0..parts.len()).filter(|index| choice(*index) == 1).map(|index| Some(index + 1));
+            assert_eq!(reported.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "{message}");
+        }
+        assert_eq!(parse(parts[0][0]).expect("valid").version.as_deref(), Some("0.10.0"));
+    }
+
+    #[test]
+    fn problem_of_the_whole_file_is_reported_once() {
+        for text in ["zones: [a", "- a", "7: a"] {
+            let error = parse(text).expect_err(text);
+            assert!(error.message().starts_with("cluster.yaml has 1 problem\n"), "{}", error.message());
+        }
+    }
 }

@@ -13,7 +13,7 @@ use crate::network::{
     WaiverSpec,
 };
 
-pub(super) const KEYS: [&str; 47] = [
+pub(super) const KEYS: [&str; 48] = [
     "provider",
     "project",
     "environment",
@@ -61,6 +61,7 @@ pub(super) const KEYS: [&str; 47] = [
     "flow_log_role",
     "node_settings",
     "tokens",
+    "version",
 ];
 const ZONE_KEYS: [&str; 7] =
     ["name", "nodes", "private_cidr", "public_cidr", "private_subnet", "public_subnet", "addresses"];

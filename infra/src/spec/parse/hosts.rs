@@ -7,7 +7,7 @@ use crate::hosts::{
     FirewallRule, FirewallScope, HostOverrides, HostSpec, HostZoneSpec, HostsOptions, HostsSpec, SshSpec,
 };
 
-pub(super) const KEYS: [&str; 21] = [
+pub(super) const KEYS: [&str; 22] = [
     "cluster",
     "provider",
     "zones",
@@ -29,6 +29,7 @@ pub(super) const KEYS: [&str; 21] = [
     "node_exporter",
     "node_settings",
     "tokens",
+    "version",
 ];
 const ZONE_KEYS: [&str; 2] = ["name", "hosts"];
 const HOST_KEYS: [&str; 9] =

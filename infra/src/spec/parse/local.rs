@@ -8,7 +8,7 @@ use super::{
 };
 use crate::topology::{LocalSpec, LocalZoneSpec};
 
-pub(super) const KEYS: [&str; 13] = [
+pub(super) const KEYS: [&str; 14] = [
     "cluster",
     "provider",
     "zones",
@@ -22,6 +22,7 @@ pub(super) const KEYS: [&str; 13] = [
     "api_certificate",
     "node_settings",
     "tokens",
+    "version",
 ];
 const ZONE_KEYS: [&str; 2] = ["name", "nodes"];
 

@@ -9,11 +9,13 @@ mod local;
 mod node_settings;
 mod policy;
 mod tokens;
+mod version;
 
 use std::collections::BTreeMap;
 
 pub use self::policy::{parse_policy, policy_warnings};
 pub use self::tokens::{DeclaredToken, parse_tokens};
+pub use self::version::parse_version;
 
 use super::tree::{NO_LINE, OtherProviderKeys, YamlItem, YamlReader, YamlSection};
 use super::{MAX_BYTES, SpecError, SpecProblem, Specification};
