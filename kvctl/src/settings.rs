@@ -220,6 +220,11 @@ pub(crate) struct Environment {
 }
 
 impl Environment {
+    /// Lets a command that uses no state run without a home directory.
+    pub(crate) fn forgo_state_dir(&mut self) {
+        self.state_dir = Some(PathBuf::from(PLACEHOLDER_STATE_DIR));
+    }
+
     /// Reads the environment of this process.
     #[must_use]
     pub(crate) fn of_process() -> Self {

@@ -5,23 +5,21 @@
 
 use std::collections::BTreeMap;
 
-use saphyr_parser::{Event, Parser, Span};
+use saphyr_parser::{Event, Parser};
 
 /// Longer paths are cut, because every item of a collection repeats its path. No valid path comes close.
-const MAX_PATH_BYTES: usize = 512;
+pub(super) const MAX_PATH_BYTES: usize = 512;
 
-/// The 1-based line number and source text of each value, by path, for example `zones[1].name`.
+/// The 1-based line number of each value, by path, for example `zones[1].name`.
+#[derive(Clone)]
 pub(super) struct LineIndex {
     line_numbers: BTreeMap<String, usize>,
-    source_texts: BTreeMap<String, String>,
 }
 
 /// A YAML collection whose end has not been reached.
 struct Collection {
     path: String,
     next: Position,
-    /// Whether the collection is a YAML flow mapping, written in braces.
-    is_flow: bool,
 }
 
 /// The role of the next node in a collection.
@@ -33,19 +31,10 @@ enum Position {
 
 impl Collection {
     /// Returns the mapping or sequence that `event` opens, if it opens one.
-    fn opened_by(event: &Event<'_>, span: Span, path: String) -> Option<Self> {
+    fn opened_by(event: &Event<'_>, path: String) -> Option<Self> {
         match event {
-            // The event of a flow mapping spans its `{`. That of a block mapping spans no text.
-            Event::MappingStart(..) => Some(Self { path, next: Position::Key, is_flow: !span.is_empty() }),
-            Event::SequenceStart(..) => Some(Self { path, next: Position::Item(0), is_flow: false }),
-            _ => None,
-        }
-    }
-
-    /// Returns the path of the next node if that is a value in a block mapping, which is one without braces.
-    fn next_block_value_path(&self) -> Option<&str> {
-        match &self.next {
-            Position::Value { path } if !self.is_flow => Some(path),
+            Event::MappingStart(..) => Some(Self { path, next: Position::Key }),
+            Event::SequenceStart(..) => Some(Self { path, next: Position::Item(0) }),
             _ => None,
         }
     }
@@ -61,7 +50,7 @@ impl Collection {
             Position::Key => {
                 // YAML also allows a collection or an alias as a key. Such a key has no name, and appears as `?`.
                 let key: &str = if let Event::Scalar(key, ..) = event { key } else { "?" };
-                let path = if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) };
+                let path = join_path(&self.path, key);
                 self.next = Position::Value { path: path.clone() };
                 path
             }
@@ -71,10 +60,9 @@ impl Collection {
 }
 
 impl LineIndex {
-    /// Records the line of every value, and the source text of each scalar value in a block mapping.
+    /// Records the line of every value.
     pub(super) fn of(text: &str) -> Self {
         let mut line_numbers = BTreeMap::new();
-        let mut source_texts = BTreeMap::new();
         let mut open_collections: Vec<Collection> = Vec::new();
         for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
             if matches!(event, Event::MappingEnd | Event::SequenceEnd) {
@@ -85,27 +73,17 @@ impl LineIndex {
             // The root has no parent, and keeps the empty path.
             let mut path = String::new();
             if let Some(parent) = open_collections.last_mut() {
-                if let Some(value_path) = parent.next_block_value_path()
-                    && let Event::Scalar(value, ..) = &event
-                {
-                    source_texts.insert(value_path.to_owned(), value.to_string());
-                }
                 path = parent.advance(&event);
                 path.truncate(path.floor_char_boundary(MAX_PATH_BYTES));
                 // A key and its value have the same path, and the key's line is the one to keep.
                 line_numbers.entry(path.clone()).or_insert(span.start.line());
             }
 
-            if let Some(collection) = Collection::opened_by(&event, span, path) {
+            if let Some(collection) = Collection::opened_by(&event, path) {
                 open_collections.push(collection);
             }
         }
-        Self { line_numbers, source_texts }
-    }
-
-    /// Returns the source text of a scalar in a block mapping.
-    pub(super) fn source_text(&self, path: &str) -> Option<&String> {
-        self.source_texts.get(path)
+        Self { line_numbers }
     }
 
     /// The line of a value, or of its nearest ancestor; 0 if there is none.
@@ -121,6 +99,10 @@ impl LineIndex {
             }
         }
     }
+}
+
+pub(super) fn join_path(path: &str, key: &str) -> String {
+    if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
 }
 
 #[cfg(test)]
@@ -159,10 +141,8 @@ mod tests {
     }
 
     #[test]
-    fn flow_values_have_a_line_but_only_block_values_keep_their_text() {
+    fn flow_values_have_a_line() {
         let lines = LineIndex::of("zones:\n- name: 1.10 # note\n- {nodes: 1,\n   name: 1.20}\n");
         assert_eq!(lines.line("zones[1].name"), 4);
-        assert_eq!(lines.source_text("zones[0].name").map(String::as_str), Some("1.10"));
-        assert_eq!(lines.source_text("zones[1].name"), None);
     }
 }

@@ -1,14 +1,16 @@
 //! Parses cluster.yaml into a [`Specification`], or reports all of its problems with their line numbers.
 //!
-//! Only `tree` and `nesting` import serde_yaml, which is unmaintained. `nesting` rejects input that would take
-//! too long to parse. `parse` reads each provider's keys. `lines` finds line numbers, which the library does not
-//! expose, and `syntax_errors` explains its syntax errors. `render` writes text that `parse` reads back. The caller
-//! does all file I/O.
+//! Only this module imports serde_yaml, which is unmaintained. `nesting` rejects input that would take too long to
+//! parse. `parse` reads each provider's keys, and `schema` describes them for editors. The library's tree lacks line
+//! numbers and the text of numbers, which `lines` and `scalar_texts` find. `syntax_errors` explains the library's
+//! errors. `render` writes text that `parse` reads back. The caller does all file I/O.
 
 mod lines;
 mod nesting;
 mod parse;
 mod render;
+mod scalar_texts;
+mod schema;
 mod suggest;
 mod syntax_errors;
 #[cfg(test)]
@@ -20,6 +22,7 @@ use std::fmt;
 pub use parse::{DeclaredToken, parse, parse_policy, parse_tokens, parse_version};
 pub use parse::{overrides_nodes_per_zone, parse_with_node_settings, policy_warnings};
 pub use render::render;
+pub use schema::schema;
 pub use tree::read_yaml;
 
 use crate::hosts::Hosts;

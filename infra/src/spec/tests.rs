@@ -208,7 +208,7 @@ flow_log_days: 31
     line 10    zones[3]              a list is not a mapping; keys: name, nodes, private_cidr, public_cidr, private_subnet, public_subnet, addresses
     line 12    ports.peer            "none" is not a whole number
     line 14    client_cidrs[0]       "10.0.0.0/33" is not an IPv4 CIDR block; for example 10.0.0.0/16
-    line 15    client_cidrs[1]       a number is not a string; write one block per line: - 203.0.113.0/24
+    line 15    client_cidrs[1]       "7" is not an IPv4 CIDR block; for example 10.0.0.0/16
     line 17    rules[0]              the rule has no ports, no description; all four keys are required
     line 18    rules[0].port         unknown key; did you mean ports?
     line 20    rules[1].group        unknown security group "knots"; nodes, lb or monitoring
@@ -614,7 +614,7 @@ proptest! {
 #[test]
 fn an_error_is_shorter_than_the_largest_file() {
     let text = format!("tokens:\n- {{{}: 1}}\n{}", "k".repeat(1000), "- a\n".repeat(2000));
-    let error = parse_tokens(&text, |_| Ok(())).expect_err("no item is a token");
+    let error = parse_tokens(&text, |_| Ok(()), |_| None).expect_err("no item is a token");
     let message = error.to_string();
     assert!(error.problems.len() > 2000 && message.len() < MAX_BYTES / 16, "{} bytes", message.len());
     assert!(message.contains(&format!("and {} more", error.problems.len() - MAX_SHOWN_PROBLEMS)), "{message}");

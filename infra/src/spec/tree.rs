@@ -7,10 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_yaml::{Mapping, Value};
 
-use super::lines::LineIndex;
+use super::lines::{LineIndex, join_path};
 use super::suggest::closest_match;
-use super::syntax_errors;
-use super::{SpecError, SpecProblem};
+use super::{SpecError, SpecProblem, scalar_texts, syntax_errors};
 use crate::topology::ValidationError;
 
 /// The line number of a problem whose value is not in the file, or whose position is unknown.
@@ -41,12 +40,13 @@ impl YamlSection {
 pub(super) struct YamlItem {
     pub(super) path: String,
     value: Value,
+    text: Option<String>,
 }
 
 impl YamlItem {
-    /// Returns the item if it is a string.
+    /// Returns the item as it is written, if it is a string, a number or a boolean.
     pub(super) fn text(&self) -> Option<&str> {
-        self.value.as_str()
+        self.text.as_deref()
     }
 }
 
@@ -56,8 +56,11 @@ pub(super) struct OtherProviderKeys<'a> {
     pub(super) fix: &'a str,
 }
 
+#[derive(Clone)]
 pub(super) struct YamlReader {
     lines: LineIndex,
+    /// The text of each number and boolean, by path.
+    scalar_texts: BTreeMap<String, String>,
     root: Value,
     problems: Vec<SpecProblem>,
     problem_paths: BTreeSet<String>,
@@ -77,11 +80,28 @@ impl YamlReader {
         if let Some(problem) = super::nesting::check_limits(text) {
             return Err(SpecError { problems: vec![problem] });
         }
-        let root: Value = serde_yaml::from_str(text).map_err(|error| {
+        let syntax_error = |error: serde_yaml::Error| {
             let line = error.location().map_or(NO_LINE, |place| place.line());
             SpecError { problems: vec![syntax_errors::explain(text, line, &error.to_string())] }
-        })?;
-        Ok(Self { lines: LineIndex::of(text), root, problems: Vec::new(), problem_paths: BTreeSet::new() })
+        };
+        let root: Value = serde_yaml::from_str(text).map_err(syntax_error)?;
+        let scalar_texts = scalar_texts::collect(text, &root).map_err(syntax_error)?;
+        Ok(Self {
+            lines: LineIndex::of(text),
+            scalar_texts,
+            root,
+            problems: Vec::new(),
+            problem_paths: BTreeSet::new(),
+        })
+    }
+
+    /// Returns a string, or a number or boolean as it is written.
+    fn written_text(&self, value: &Value, path: &str) -> Option<String> {
+        match value {
+            Value::String(text) => Some(text.clone()),
+            Value::Number(_) | Value::Bool(_) => self.scalar_texts.get(path).cloned(),
+            _ => None,
+        }
     }
 
     /// Returns a top-level string without reporting errors. The provider must be known before keys can be checked.
@@ -205,9 +225,9 @@ impl YamlReader {
         let path = join_path(&section.path, key);
         match section.map.get(key)? {
             Value::Sequence(items) => {
-                let item = |(index, value): (usize, &Value)| YamlItem {
-                    path: format!("{path}[{index}]"),
-                    value: value.clone(),
+                let item = |(index, value): (usize, &Value)| {
+                    let path = format!("{path}[{index}]");
+                    YamlItem { text: self.written_text(value, &path), path, value: value.clone() }
                 };
                 Some(items.iter().enumerate().map(item).collect())
             }
@@ -231,25 +251,15 @@ impl YamlReader {
         Some(texts)
     }
 
-    /// Reads a string, or a number as its text. Returns `None` for an absent key, or after reporting another type.
+    /// Reads a string, or a number or boolean as it is written. Returns `None` for an absent key, or after reporting
+    /// another type.
     pub(super) fn text(&mut self, section: &YamlSection, key: &str) -> Option<String> {
-        match section.map.get(key)? {
-            Value::String(text) => Some(text.clone()),
-            Value::Number(number) => {
-                let path = join_path(&section.path, key);
-                let parsed = number.to_string();
-                // YAML normalises numbers, so an unquoted `1.10` would silently become `1.1`.
-                if let Some(written) = self.lines.source_text(&path).filter(|written| **written != parsed).cloned() {
-                    let fix = format!("write \"{written}\" in quotes");
-                    self.add_problem(&path, format!("YAML reads {written} as the number {parsed}"), fix);
-                }
-                Some(parsed)
-            }
-            other => {
-                self.add_problem(&join_path(&section.path, key), format!("{} is not a name", describe_type(other)), "");
-                None
-            }
+        let (value, path) = (section.map.get(key)?, join_path(&section.path, key));
+        let text = self.written_text(value, &path);
+        if text.is_none() {
+            self.add_problem(&path, format!("{} is not a name", describe_type(value)), "");
         }
+        text
     }
 
     /// Reads a mapping from arbitrary keys to strings. Returns `None` if it is absent, null or not a mapping. An entry
@@ -290,19 +300,28 @@ impl YamlReader {
 
     /// Reads a string that may be absent or null.
     pub(super) fn optional_text(&mut self, section: &YamlSection, key: &str) -> Option<String> {
-        if section.map.get(key)?.is_null() { None } else { self.text(section, key) }
+        match section.map.get(key)? {
+            Value::Null => None,
+            // `jump: false` is meant to turn the setting off, and does not name a host.
+            Value::Bool(_) => {
+                let fix = "remove the key, or put its value in quotes";
+                self.add_problem(&join_path(&section.path, key), "true or false is not a name", fix);
+                None
+            }
+            _ => self.text(section, key),
+        }
     }
 
-    /// Like [`Self::optional_text`], but also reads a list of strings and numbers, which it joins with commas.
+    /// Like [`Self::text`], but null counts as absent, and the items of a list are joined with commas.
     pub(super) fn joined_text(&mut self, section: &YamlSection, key: &str, fix: &str) -> Option<String> {
-        let Value::Sequence(items) = section.map.get(key)? else { return self.optional_text(section, key) };
-
-        let word = |item: &Value| match item {
-            Value::String(text) if !text.is_empty() => Some(text.clone()),
-            Value::Number(number) => Some(number.to_string()),
-            _ => None,
+        let items = match section.map.get(key)? {
+            Value::Null => return None,
+            Value::Sequence(_) => self.list(section, key, fix)?,
+            _ => return self.text(section, key),
         };
-        match items.iter().map(word).collect::<Option<Vec<String>>>() {
+
+        let words = items.iter().map(|item| item.text().filter(|text| !text.is_empty()));
+        match words.collect::<Option<Vec<&str>>>() {
             Some(words) if !words.is_empty() => Some(words.join(",")),
             _ => {
                 self.add_problem(&join_path(&section.path, key), "the list is empty or has an invalid item", fix);
@@ -340,10 +359,6 @@ impl YamlReader {
             }
         }
     }
-}
-
-fn join_path(path: &str, key: &str) -> String {
-    if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
 }
 
 fn describe_type(value: &Value) -> &'static str {

@@ -25,7 +25,6 @@ pub(crate) struct SpecFile {
     /// `None` if the file lacks the key, which leaves the tokens as they are.
     pub(crate) tokens: Option<Vec<TokenDefinition>>,
     /// The release of the nodes, such as `0.10.0`. `None` if the file lacks the key.
-    #[cfg_attr(not(test), expect(dead_code, reason = "no command reads it yet"))]
     pub(crate) version: Option<String>,
     path: PathBuf,
     text: String,
@@ -39,8 +38,7 @@ impl SpecFile {
     /// # Errors
     /// The file is missing, too large or invalid, or a pipe has delivered no settings.
     pub(crate) fn read(path: &Path) -> Result<Self, CommandError> {
-        let text = if is_stdin(path) { read_stdin()? } else { read_text(path)? };
-        Self::parse(path, text)
+        Self::parse(path, read_input(path)?)
     }
 
     /// Like [`Self::read`], for text that was already read from `path`.
@@ -48,24 +46,78 @@ impl SpecFile {
     /// # Errors
     /// The text is invalid, or a pipe has delivered no settings. All problems are listed with their line numbers.
     pub(crate) fn parse(path: &Path, text: String) -> Result<Self, CommandError> {
-        let is_stream = is_stdin(path) || path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
-        let cluster = spec::parse_with_node_settings(&text, node_settings::find_problem);
-        let file = match (cluster, declared_tokens::parse(&text), spec::parse_version(&text)) {
-            (Ok((specification, node_settings)), Ok(tokens), Ok(version)) => {
-                Self { specification, node_settings, tokens, version, path: path.to_owned(), text, is_stream }
-            }
-            (cluster, tokens, version) => {
-                let errors = [cluster.err(), tokens.err(), version.err()];
-                return Err(invalid_file_error(path, &SpecError::merge(errors.into_iter().flatten())));
-            }
-        };
+        let file = Self::parse_parts(path, text, node_settings::find_problem, |_| None);
+        let file = file.map_err(|error| invalid_file_error(path, &error))?;
+        file.refuse_empty_stream()?;
+        Ok(file)
+    }
 
-        // An empty file means the default cluster, but an empty pipe usually means that its writer failed.
-        if is_stream && file.is_empty() {
-            return Err(CommandError::usage(format!("{} is empty", file.name()))
-                .hint("nothing was changed; check the command that prints the specification"));
+    /// Like [`Self::read`], and also finds what only a command that applies the file refuses. The inner error has the
+    /// file's problems.
+    ///
+    /// # Errors
+    /// The file is missing or too large, or a pipe has delivered no settings.
+    pub(crate) fn validate(path: &Path) -> Result<Result<Self, SpecError>, CommandError> {
+        let check_setting = |name: &str, value: &str| {
+            node_settings::find_problem(name, value).or_else(|| node_settings::find_start_problem(name, value))
+        };
+        let file =
+            Self::parse_parts(path, read_input(path)?, check_setting, declared_tokens::find_refusal_of_new_cluster);
+        if let Ok(file) = &file {
+            file.refuse_empty_stream()?;
         }
         Ok(file)
+    }
+
+    fn parse_parts(
+        path: &Path,
+        text: String,
+        check_setting: impl Fn(&str, &str) -> Option<String>,
+        check_tokens: impl Fn(&[TokenDefinition]) -> Option<String>,
+    ) -> Result<Self, SpecError> {
+        let is_stream = is_stdin(path) || path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
+        let cluster = spec::parse_with_node_settings(&text, check_setting);
+        match (cluster, declared_tokens::parse(&text, check_tokens), spec::parse_version(&text)) {
+            (Ok((specification, node_settings)), Ok(tokens), Ok(version)) => {
+                Ok(Self { specification, node_settings, tokens, version, path: path.to_owned(), text, is_stream })
+            }
+            (cluster, tokens, version) => {
+                Err(SpecError::merge([cluster.err(), tokens.err(), version.err()].into_iter().flatten()))
+            }
+        }
+    }
+
+    /// An empty file means the default cluster, but an empty pipe usually means that its writer failed.
+    fn refuse_empty_stream(&self) -> Result<(), CommandError> {
+        if self.is_stream && self.is_empty() {
+            return Err(CommandError::usage(format!("{} is empty", self.name()))
+                .hint("nothing was changed; check the command that prints the specification"));
+        }
+        Ok(())
+    }
+
+    /// Returns every warning that needs nothing but the file.
+    pub(crate) fn all_warnings(&self) -> Vec<String> {
+        let mut warnings = self.unused_settings_warnings();
+        if self.is_empty() {
+            warnings.push(format!("{} is empty, so it describes the default cluster", self.name()));
+        }
+        warnings.extend(self.node_settings.iter().flat_map(node_settings::warnings));
+        warnings.extend(declared_tokens::expiry_warnings(self.tokens.as_deref().unwrap_or_default()));
+        warnings
+    }
+
+    /// Describes the settings that have no effect, or less than they seem to have.
+    pub(crate) fn unused_settings_warnings(&self) -> Vec<String> {
+        let name = self.name();
+        let mut warnings = Vec::new();
+        if self.overrides_nodes_per_zone() {
+            warnings.push(format!(
+                "`nodes_per_zone` in {name} has no effect, because every zone sets `nodes`; change or remove those"
+            ));
+        }
+        warnings.extend(self.policy_warnings().iter().map(|warning| format!("{name}: {warning}")));
+        warnings
     }
 
     /// Checks the settings for a command that rolls them out, and returns its warnings.
@@ -153,11 +205,15 @@ pub(crate) fn read_stdin() -> Result<String, CommandError> {
     text_file::normalize(&bytes).and_then(text_file::decode_utf8).map_err(unreadable)
 }
 
+fn read_input(path: &Path) -> Result<String, CommandError> {
+    if is_stdin(path) { read_stdin() } else { read_text(path) }
+}
+
 fn read_text(path: &Path) -> Result<String, CommandError> {
     user_file::read(path, MAX_BYTES as u64).map_err(|error| error.hint_if_missing("to create one: kvctl cluster init"))
 }
 
-fn invalid_file_error(path: &Path, error: &SpecError) -> CommandError {
+pub(crate) fn invalid_file_error(path: &Path, error: &SpecError) -> CommandError {
     CommandError::usage(format!("{} has {error}", describe(path)))
 }
 
@@ -177,7 +233,7 @@ mod tests {
     fn problems_of_all_parts_are_reported_together_by_line() {
         let parts = [
             ["version: 0.10.0", "version: 0.10"],
-            ["tokens: []", "tokens: [{name: shop}]"],
+            ["tokens: []", "tokens: [shop]"],
             ["replicas: 3", "replicas: many"],
             ["node_settings: {cache-size: 1GiB}", "node_settings: {cache-size: big}"],
         ];

@@ -100,6 +100,8 @@ fn read_text(path: &Path) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use config::flags::SETTINGS;
 
     use super::*;
@@ -109,6 +111,11 @@ mod tests {
         let is_owned = |name: &str| find_problem(name, "").is_some_and(|problem| problem.starts_with("kvctl "));
         let free: Vec<&str> = SETTINGS.iter().map(|(name, _)| *name).filter(|name| !is_owned(name)).collect();
         insta::assert_snapshot!(free.join(" "), @"trusted-proxy cache-size disk-floor hint-size hint-age max-value-size max-connections max-in-flight worker-threads drain-timeout log-filter");
+
+        let schema: serde_json::Value = serde_json::from_str(&infra::spec::schema()).expect("JSON");
+        let in_schema = schema["allOf"][0]["then"]["properties"]["node_settings"]["properties"].as_object();
+        let in_schema: BTreeSet<&str> = in_schema.expect("listed").keys().map(String::as_str).collect();
+        assert_eq!(in_schema, BTreeSet::from_iter(free), "the schema of cluster.yaml lists other settings");
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod hosts;
 mod printed_commands;
 mod readme;
 mod security_groups;
+mod spec_file;
 mod streams;
 mod target_cases;
 mod terminal;

@@ -46,14 +46,20 @@ pub fn parse_with_node_settings(
     text: &str,
     check: impl Fn(&str, &str) -> Option<String>,
 ) -> Result<(Specification, Option<BTreeMap<String, String>>), SpecError> {
+    // The settings get a reader of their own, because any problem makes a reader hold back those that may follow from it.
     let mut reader = open_reader(text)?;
+    let specification = read_specification(reader.clone());
+
     let settings = node_settings::read(&mut reader);
     for (name, value) in settings.iter().flatten() {
         if let Some(problem) = check(name, value) {
             reader.add_problem(&format!("{}.{name}", node_settings::KEY), problem, "");
         }
     }
-    Ok((read_specification(reader)?, settings))
+    match (specification, reader.finish(Ok(settings))) {
+        (Ok(specification), Ok(settings)) => Ok((specification, settings)),
+        (specification, settings) => Err(SpecError::merge(specification.err().into_iter().chain(settings.err()))),
+    }
 }
 
 fn read_specification(mut reader: YamlReader) -> Result<Specification, SpecError> {

@@ -136,7 +136,9 @@ impl<'a> CommandProperties<'a> {
     pub(crate) fn of_cluster(command: &'a cluster::Command) -> Self {
         match command {
             cluster::Command::Init(_) => Self::without_cluster(Effect::Writes),
-            cluster::Command::List(_) => Self::without_cluster(Effect::Reads),
+            cluster::Command::List(_) | cluster::Command::Validate(_) | cluster::Command::Schema => {
+                Self::without_cluster(Effect::Reads)
+            }
             cluster::Command::Plan(args) => {
                 Self::from_state(Effect::Reads, args.layout.select(args.name.as_deref())).with_end_event()
             }

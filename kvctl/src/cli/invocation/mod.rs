@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use kvnode_runtime::clock;
 
-use super::commands;
 use super::commands::properties::{CommandProperties, ConnectionFlags};
+use super::commands::{self, cluster};
 use crate::cli::{self, Cli, Command};
 use crate::cluster::dispatch::{ClusterHandle, Target};
 use crate::error::CommandError;
@@ -46,7 +46,10 @@ fn execute(mut cli: Cli) -> Result<ExitCode, CommandError> {
         _ => check_global_options(&cli)?,
     }
 
-    let environment = Environment::of_process();
+    let mut environment = Environment::of_process();
+    if matches!(cli.command, Command::Cluster(cluster::Command::Validate(_) | cluster::Command::Schema)) {
+        environment.forgo_state_dir();
+    }
     if matches!(cli.command, Command::ConsulProxy(_)) {
         make_token_optional(&mut cli.global, &environment.reach);
     }

@@ -69,6 +69,8 @@ const REPORTS: &[Row] = &[
     ("cluster list", 0),
     ("cluster spec", 0),
     ("cluster init --to new.yaml", 0),
+    ("cluster validate -f aws.yaml", 0),
+    ("cluster schema", 0),
     ("node list", 0),
     ("ring show", 0),
     ("ring history", 0),

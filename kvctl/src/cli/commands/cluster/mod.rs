@@ -13,6 +13,7 @@ pub(crate) mod spec;
 pub(crate) mod status;
 pub(crate) mod unprotect;
 pub mod up;
+pub(crate) mod validate;
 
 use crate::cluster::dispatch::Target;
 use crate::error::CommandError;
@@ -28,6 +29,12 @@ pub enum Command {
   kvctl cluster init shop-prod --provider aws --region eu-west-1
   kvctl cluster init shop-prod --region eu-west-1 --vpc vpc-0123456789abcdef0")]
     Init(init::InitArgs),
+    /// Check a cluster.yaml offline, without credentials (exit 2: it has errors)
+    #[command(after_help = "Example:\n  kvctl cluster validate -f cluster.yaml")]
+    Validate(validate::ValidateArgs),
+    /// Print the JSON Schema of cluster.yaml, for editors
+    #[command(after_help = "Example:\n  kvctl cluster schema > cluster.schema.json")]
+    Schema,
     /// Show what `up` would change (exit 10: changes pending)
     #[command(after_help = "Example:\n  kvctl cluster plan -f cluster.yaml")]
     Plan(plan::ClusterPlanArgs),
@@ -60,10 +67,12 @@ pub enum Command {
     List(list::ClusterListArgs),
 }
 
-/// Runs `kvctl cluster`. Every subcommand but `init` and `list` has a target, which `Target::declared` unwraps.
+/// Runs `kvctl cluster`. A subcommand that works on one cluster has a target, which `Target::declared` unwraps.
 pub(crate) async fn run(session: &Session, target: Option<&Target>, command: &Command) -> Result<Exit, CommandError> {
     match command {
         Command::Init(init) => init::run(session, init).await,
+        Command::Validate(validate) => validate::run(session, validate),
+        Command::Schema => session.ui.line(infra::spec::schema()).map(|()| Exit::Ok),
         Command::Plan(plan) => plan::run(session, Target::declared(target), plan).await,
         Command::Up(up) => up::run(session, Target::declared(target), up).await,
         Command::Status(_) => status::run(session, Target::declared(target)).await,
