@@ -187,6 +187,10 @@ pub(super) fn unknown_token_error() -> ApiError {
     not_authenticated("the token is unknown, or has been revoked", INVALID_TOKEN_CHALLENGE)
 }
 
+/// Marks a request that was authenticated before this node knew the cluster's tokens, so its token may be a revoked one.
+#[derive(Clone, Copy)]
+pub(super) struct UnconfirmedToken;
+
 /// Refuses a request whose token this node cannot check yet. If it `may_be_retry`, another node may have applied it.
 pub(super) fn incomplete_tokens_error(may_be_retry: bool) -> ApiError {
     let detail = "this node started with an empty store, and has not learned the cluster's tokens from a quorum yet";

@@ -9,6 +9,7 @@ use http::request::Parts;
 use kvnode_api::headers::KV_RESTORE;
 
 use super::action::ApiAction;
+use super::auth::{UnconfirmedToken, incomplete_tokens_error};
 use super::state::Api;
 use super::{audit, outcome, query};
 use crate::api::problem::{ApiError, DEADLINE, RESTORING};
@@ -34,6 +35,9 @@ pub(super) fn require_open<S: NodeService>(
     may_be_retry: bool,
 ) -> Result<(), ApiError> {
     match api.node.is_closed() {
+        // The ring has arrived after the request's head. Even if the tokens have too, the request was granted its rights
+        // without them, so the client must send it again.
+        Some(_) if parts.extensions.get::<UnconfirmedToken>().is_some() => Err(incomplete_tokens_error(may_be_retry)),
         Some(false) => Ok(()),
         Some(true) if is_restore_request(parts) => api.shared.access.require(Role::Admin, &parts.headers),
         Some(true) => Err(ApiError::new(RESTORING, "it serves no client until its backup is loaded")

@@ -223,6 +223,7 @@ impl<S: NodeService> Api<S> {
             if grant.is_err() || serves_keys || action == ApiAction::ExportTokens {
                 return Err(super::auth::incomplete_tokens_error(may_have_idempotency_key(action, Role::Write, parts)));
             }
+            parts.extensions.insert(super::auth::UnconfirmedToken);
         }
         let mut grant = grant?;
         grant.account.count_request();

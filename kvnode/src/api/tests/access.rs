@@ -217,6 +217,43 @@ async fn a_batch_writes_only_what_the_token_allowed_when_its_head_arrived() {
 }
 
 #[tokio::test]
+async fn a_batch_is_served_only_if_the_node_knew_the_tokens_when_its_head_arrived() {
+    // Whether the node has a ring, and whether it knows the tokens. It loses neither.
+    let states = [(false, false), (false, true), (true, false), (true, true)];
+    let changes = states.iter().flat_map(|before| states.map(|after| (*before, after)));
+    for (before, after) in changes.filter(|(before, after)| before.0 <= after.0 && before.1 <= after.1) {
+        for operation in [r#"{"op":"get","key":"k"}"#, r#"{"op":"put","key":"k","value":""}"#] {
+            let node = FakeNode::default();
+            let enter = |(has_ring, knows_tokens): (bool, bool)| {
+                let mut state = node.state.lock();
+                (state.has_no_ring, state.lacks_tokens) = (!has_ring, !knows_tokens);
+            };
+            enter(before);
+            let access = AccessPolicy::with_tokens(only_token("write", Terms::default()), false);
+            let api = super::api_with_access(&node, access, Limits::default());
+            let frame = futures_util::stream::once(async {
+                enter(after);
+                let body = bytes::Bytes::from(format!(r#"{{"operations":[{operation}]}}"#));
+                Ok::<_, std::io::Error>(hyper::body::Frame::data(body))
+            });
+
+            let request =
+                http::Request::post("/v1/batch").header("host", "node").header("authorization", "Bearer secret");
+            let request = request.body(http_body_util::StreamBody::new(Box::pin(frame))).expect("a request");
+            let status = api.respond(request, &super::session(&api)).await.status();
+
+            let expected = match (before, after) {
+                ((_, true), (true, _)) => 200,
+                // The refusal precedes the body, which may hold a retry.
+                ((true, false), _) => 504,
+                _ => 503,
+            };
+            assert_eq!(status, expected, "from {before:?} to {after:?}: {operation}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_token_expires_by_the_time_of_the_cluster() {
     let own_seconds = crate::runtime::clock::wall_micros() / 1_000_000;
     for (expires_at, cluster_seconds, expected) in
