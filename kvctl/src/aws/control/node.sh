@@ -58,7 +58,9 @@ admit() {
 
 # request METHOD PATH BODY: sets STATUS (000: no answer), SENT and ANSWERED; the answer's body is in a file.
 request() {
-    local send=()
+    local send=() limit=8
+    # A change of tokens may wait for its turn. If it succeeded unanswered, the new secret would never be shown.
+    if [ "$2" = /v1/admin/change-tokens ]; then limit=25; fi
     if [ -n "$3" ]; then
         base64 -d <<<"$3" >"$WORK/send"
         send=(--header 'Content-Type: application/json' --data-binary "@$WORK/send")
@@ -66,7 +68,7 @@ request() {
     : >"$WORK/body"
     SENT=${EPOCHREALTIME/./}
     STATUS=$(curl --config "$RUN/curl" --silent --show-error --noproxy '*' --http1.1 --cacert "$SECRETS/ca.pem" \
-        --connect-timeout 2 --max-time 8 --request "$1" ${send[@]+"${send[@]}"} --output "$WORK/body" \
+        --connect-timeout 2 --max-time "$limit" --request "$1" ${send[@]+"${send[@]}"} --output "$WORK/body" \
         --write-out '%{http_code}' "https://$API$2" 2>"$WORK/error") || STATUS=000
     ANSWERED=${EPOCHREALTIME/./}
     if [ "$STATUS" = 000 ]; then
