@@ -32,7 +32,10 @@ fn check(token: &TokenDefinition, owner: TokenOwner, now: u64) -> Option<DoctorC
     let fix = match owner {
         _ if token.is_previous() => format!("kvctl token revoke {name}"),
         TokenOwner::Declared => {
-            format!("give its entry in cluster.yaml a new secret: {}", format_rotation_command(name, true))
+            format!(
+                "copy only the new `hash` and `expires` to its entry in cluster.yaml: {}",
+                format_rotation_command(name, true)
+            )
         }
         TokenOwner::Commands | TokenOwner::System => format_rotation_command(name, false),
     };

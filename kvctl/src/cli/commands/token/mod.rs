@@ -297,6 +297,9 @@ fn generate(session: &Session, args: &TokenGenerateArgs) -> Result<(), CommandEr
     written.map_err(crate::state::Error::from)?;
 
     session.ui.note(format!("the secret is in {file}; add this entry to `tokens:` in cluster.yaml"));
+    session
+        .ui
+        .note("to rotate a token, keep its entry and its `allow`: copy only `hash`, as [NEW, OLD], and any `expires`");
     if session.is_machine_readable() {
         return session.ui.json(&token);
     }
