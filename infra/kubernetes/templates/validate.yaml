@@ -67,6 +67,8 @@
 {{- $problems = append $problems "tokens.admin: the chart's Jobs use this token; set only its existingSecret and graceSeconds" }}
 {{- else if and $token.prefix (has $token.role (list "admin" "metrics")) }}
 {{- $problems = append $problems (printf "tokens.%s.prefix: only the roles read and write take a prefix" $key) }}
+{{- else if hasSuffix "*" (toString $token.prefix) }}
+{{- $problems = append $problems (printf "tokens.%s.prefix: a prefix has no wildcards; leave out the *" $key) }}
 {{- end }}
 {{- end }}
 

@@ -252,6 +252,7 @@ class ChartTest(unittest.TestCase):
             "extraEnv: [{name: KVNODE_ZONE, value: a}]": "move KVNODE_ZONE",
             "podLabels: {app.kubernetes.io/name: x}": "podLabels: remove",
             "tokens: {shop: {}}": "tokens.shop.role",
+            "tokens: {shop: {role: read, prefix: shop/*}}": "tokens.shop.prefix: a prefix has no wildcards",
             "tokens: {admin: {role: read}}": "tokens.admin",
             "tls: {certManager: {enabled: true}}": "issuerRef.name",
             "backup: {enabled: true}": "either s3 or existingClaim",
