@@ -24,6 +24,8 @@ const RELEASE_MARK: &[u8] = b"<kvnode release ";
 const MAX_RELEASE_BYTES: usize = 32;
 /// The oldest release whose nodes this kvctl changes.
 const OLDEST_RELEASE: ReleaseSeries = ReleaseSeries { major: 0, minor: 9 };
+/// The last release whose tokens have no ids.
+const LAST_RELEASE_WITHOUT_TOKEN_IDS: ReleaseSeries = ReleaseSeries { major: 0, minor: 9 };
 
 /// The part of a version that decides which nodes can share a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,17 +76,20 @@ pub(crate) fn refuse_old_nodes<'a>(running: impl IntoIterator<Item = (&'a str, &
 
 /// Returns the running members that would treat each secret of a token as a token of its own.
 pub(crate) fn find_members_without_token_ids(members: &[NodeDocument]) -> Vec<&str> {
-    let lacks_ids = |node: &&NodeDocument| {
-        let is_old = ReleaseSeries::parse(&node.version).is_some_and(|series| series <= OLDEST_RELEASE);
-        is_old && !matches!(node.state, NodeState::Dead | NodeState::Left)
-    };
-    members.iter().filter(lacks_ids).map(|node| node.name.as_str()).collect()
+    let lacks_ids =
+        |version| ReleaseSeries::parse(version).is_some_and(|series| series <= LAST_RELEASE_WITHOUT_TOKEN_IDS);
+    running_versions(members).filter(|(_, version)| lacks_ids(version)).map(|(node, _)| node).collect()
 }
 
-/// Like [`refuse_old_nodes`], for a node's list of members. Those that are down may start with another release.
+/// Like [`refuse_old_nodes`], for a node's list of members.
 pub(crate) fn refuse_old_members(members: &[NodeDocument]) -> Result<(), CommandError> {
+    refuse_old_nodes(running_versions(members))
+}
+
+/// Returns the name and version of each running member. Those that are down may start with another release.
+fn running_versions(members: &[NodeDocument]) -> impl Iterator<Item = (&str, &str)> {
     let running = members.iter().filter(|node| !matches!(node.state, NodeState::Dead | NodeState::Left));
-    refuse_old_nodes(running.map(|node| (node.name.as_str(), node.version.as_str())))
+    running.map(|node| (node.name.as_str(), node.version.as_str()))
 }
 
 /// Like [`refuse_old_nodes`], for the nodes that responded.

@@ -237,19 +237,13 @@ impl HandshakeError {
     }
 }
 
-/// The acceptor of a completed handshake.
-pub(super) struct DialedPeer {
-    pub(super) identity: PeerIdentity,
-    pub(super) wire_version: u16,
-}
-
-/// Performs the dialer's side of the handshake.
+/// Performs the dialer's side of the handshake, and returns the acceptor's identity.
 pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut T,
     local: &LocalIdentity,
     purpose: ConnectionPurpose,
     session: &TlsSession,
-) -> Result<DialedPeer, HandshakeError> {
+) -> Result<PeerIdentity, HandshakeError> {
     let put_hello = |out: &mut BytesMut| {
         wire::encode_hello(out, &local.hello(purpose));
         local.put_proofs(out, session, HandshakeSide::Dialer);
@@ -282,7 +276,7 @@ pub(super) async fn initiate<T: AsyncRead + AsyncWrite + Unpin>(
             local.claim.evaluate_report(&hello.identity, &others);
             // After a reload of the keyring, the kept proofs show whether the peer is still trusted.
             session.proofs.get_or_init(|| (HandshakeSide::Acceptor, proofs));
-            Ok(DialedPeer { identity: hello.identity, wire_version: version })
+            Ok(hello.identity)
         }
     }
 }

@@ -125,6 +125,7 @@ pub(crate) async fn rotate(
 ) -> Result<(), CommandError> {
     let name = &rotation.name;
     let store = open(session, target).await?;
+    // `preview` checks this too late: without the nodes, an outdated copy could lack the token and call it unknown.
     store.require_nodes()?;
     let old =
         find_named(&store.listing.tokens, name).ok_or_else(|| refusal_error(TokenRefusal::Unknown(name.clone())))?;

@@ -91,13 +91,6 @@ impl TokenDefinition {
         self.name.ends_with(PREVIOUS_SUFFIX)
     }
 
-    /// Returns its line for a token file, which has room for only one grant.
-    #[must_use]
-    pub fn to_entry(&self) -> Option<Entry> {
-        let [grant] = self.grants.as_slice() else { return None };
-        Some(Entry::limited(grant.role, &self.name, &grant.prefix, self.hash).with_terms(self.terms()))
-    }
-
     /// Checks the name, the grants and the rate.
     pub fn check(&self) -> Result<(), String> {
         if !is_name(&self.name) {

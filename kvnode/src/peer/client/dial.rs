@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::peer::PeerIdentity;
-use crate::peer::handshake::{self, DialedPeer, HandshakeError, LocalIdentity, TlsSession};
+use crate::peer::handshake::{self, HandshakeError, LocalIdentity, TlsSession};
 use crate::peer::socket;
 use crate::peer::trust::EXPORTER_LABEL;
 use crate::peer::wire::ConnectionPurpose;
@@ -50,7 +50,7 @@ pub(super) async fn dial(
     name: ServerName<'static>,
     local: &LocalIdentity,
     purpose: ConnectionPurpose,
-) -> Result<(DialedPeer, TlsSession, PeerStream), DialError> {
+) -> Result<(PeerIdentity, TlsSession, PeerStream), DialError> {
     let tcp = connect(address, listening).await.map_err(|source| DialError::Connect { source })?;
     let tcp = socket::prepare(tcp).map_err(|source| DialError::Connect { source })?;
     let connector = TlsConnector::from(config);

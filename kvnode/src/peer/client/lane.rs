@@ -313,8 +313,7 @@ impl Lane {
         let name = server_name(&target.name);
         let dial = dial::dial(&target.address, self.shared.listening, config, name, &self.shared.local, self.purpose);
         let deadline = clock::monotonic_now() + self.shared.limits.connect;
-        let (peer, session, stream) = clock::until(deadline, dial).await.unwrap_or(Err(DialError::TimedOut))?;
-        let found = peer.identity;
+        let (found, session, stream) = clock::until(deadline, dial).await.unwrap_or(Err(DialError::TimedOut))?;
         if found.id != target.id {
             // Only the same name with a new id means that the peer has lost its data. With a wildcard certificate, a
             // node of another name may have taken over the address.
@@ -323,7 +322,6 @@ impl Lane {
             }
             return Err(DialError::Replaced { found });
         }
-        self.peer.wire_version.store(peer.wire_version, Ordering::Relaxed);
         Ok(DialedConnection { stream, session, generation })
     }
 

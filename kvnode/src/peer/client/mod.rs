@@ -14,7 +14,7 @@ mod pending;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -161,8 +161,6 @@ struct PeerLanes {
 struct PeerShared {
     address: PeerAddress,
     up: AtomicUsize,
-    /// The wire version of the last handshake; 0 before the first.
-    wire_version: AtomicU16,
     /// Whether the peer is pinged often even while it gets no calls.
     is_monitored: AtomicBool,
     next_lane: AtomicUsize,
@@ -187,7 +185,6 @@ impl PeerLanes {
         let state = Arc::new(PeerShared {
             address,
             up: AtomicUsize::new(0),
-            wire_version: AtomicU16::new(0),
             is_monitored: AtomicBool::new(false),
             next_lane: AtomicUsize::new(0),
             latency: Mutex::new(LatencyRecorder::new()),
@@ -343,12 +340,6 @@ impl PeerPool {
     #[must_use]
     pub fn is_connected(&self, peer: NodeId) -> bool {
         self.peers.load().get(&peer).is_some_and(|peer| peer.state.up.load(Ordering::Relaxed) > 0)
-    }
-
-    /// Returns the wire version of the last handshake with a peer; 0 before the first.
-    #[cfg(test)]
-    pub(super) fn wire_version(&self, peer: NodeId) -> u16 {
-        self.peers.load().get(&peer).map_or(0, |peer| peer.state.wire_version.load(Ordering::Relaxed))
     }
 
     /// Returns a peer's recent read latency; `None` until there are enough samples.

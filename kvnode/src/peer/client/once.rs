@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::dial::{self, DialError, PeerStream};
 use crate::peer::codec::{self, Frame};
-use crate::peer::handshake::{DialedPeer, HandshakeError, LocalIdentity};
+use crate::peer::handshake::{HandshakeError, LocalIdentity};
 use crate::peer::tls::PeerTls;
 use crate::peer::wire::{self, ConnectionPurpose, HelloRefusal, Malformed, TooLarge};
 use crate::peer::{PeerIdentity, PeerReply, PeerRequest, TrafficClass};
@@ -74,7 +74,7 @@ pub(super) async fn request(
     let exchange = async {
         // This placeholder is neither verified nor sent. The node's name comes from the handshake.
         let name = ServerName::try_from(NODE_DOMAIN).expect("invariant: the domain is a DNS name");
-        let (DialedPeer { identity, .. }, _, mut stream) =
+        let (identity, _, mut stream) =
             dial::dial(address, own_ip, tls.dial_unnamed(), name, local, ConnectionPurpose::Once).await?;
 
         let mut out = BytesMut::new();

@@ -17,7 +17,6 @@ const VERSIONS_IN_WELCOME: usize = 7;
 
 /// The messages of a release in hexadecimal, and their meaning.
 pub(super) struct FrozenRelease {
-    pub(super) wire_version: u16,
     /// Both come from node `a1` with id 0xabc and [`process`], without a ring. The key proofs are left out, because
     /// they differ for each connection.
     pub(super) hello: &'static str,
@@ -63,7 +62,6 @@ impl FrozenRelease {
         let binding = stream.get_ref().1.export_keying_material([0; _], EXPORTER_LABEL, None).expect("exported");
         send_message(&mut stream, &with_proof(self.welcome, HandshakeSide::Acceptor, &binding)).await;
         eventually("connected", || pool.is_connected(id)).await;
-        assert_eq!(pool.wire_version(id), self.wire_version);
         for (request_hex, request, reply_hex, reply) in self.calls() {
             let serve = async {
                 let mut frame = receive_message(&mut stream).await;

@@ -140,7 +140,7 @@ fn replies() -> Vec<(String, PeerReply)> {
 
 fn release() -> FrozenRelease {
     let (requests, replies) = (requests(), replies());
-    FrozenRelease { wire_version: 6, hello: HELLO, welcome: WELCOME, requests, replies }
+    FrozenRelease { hello: HELLO, welcome: WELCOME, requests, replies }
 }
 
 #[tokio::test]

@@ -26,7 +26,8 @@ fn token(name: &str, allow: &str) -> TokenDefinition {
 }
 
 fn line(name: &str, allow: &str) -> Entry {
-    token(name, allow).to_entry().unwrap()
+    let grant = Grant::parse(allow).unwrap();
+    Entry::limited(grant.role, name, &grant.prefix, hash(name))
 }
 
 fn create(name: &str, allow: &str) -> TokenChange {
