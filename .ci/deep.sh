@@ -13,6 +13,7 @@
 #   churn       sessions, locks and rate limits through a GC cycle       ~4   kvnode/src/node/gc, kvnode/src/storage
 #   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{data,lifecycle,local,roll}
 #   walks       kvctl's advice after random faults: locally, on hosts, in AWS 12 kvctl/src/{aws,hosts,lifecycle,local,roll}
+#   plans       every key of cluster.yaml is planned, saved and applied ~25  kvctl/src/{lifecycle/plan,cluster/change}, `up` of any provider
 #   upgrade     from 0.9.0 and back; its own tests and clients           10   kvnode, kvctl/src/data, wire and stored formats
 #   aws         every drift, every fault, the long emulator tests        30   infra/src/provider/aws
 #   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/aws, infra/src/provider/aws
@@ -78,11 +79,11 @@ marked() {
 prepare() {
     build="--workspace --no-default-features"
     case $1 in
-    aws* | terraform* | opentofu | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
+    aws* | plans | terraform* | opentofu | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
     machines | walks | whole-aws | takeover | arm) build=--workspace && sh .ci/hosts.sh ;;
     hosts | dist) sh .ci/hosts.sh ;;
     esac
-    case $1 in aws-commands | terraform* | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
+    case $1 in aws-commands | plans | terraform* | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
     case $1 in aws-commands) sh .ci/try-aws.sh --install ;; esac
     case $1 in machines | hosts | walks) sh .ci/playbooks.sh --install ;; esac
 }
@@ -182,7 +183,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults churn resume walks upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks consul health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults churn resume walks plans upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks consul health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.

@@ -352,12 +352,12 @@ mod tests {
               --kvnode <PATH>       Path to the kvnode binary [default: next to kvctl, then in PATH]
               --dry-run             Show the plan without changing anything (exit 10: changes pending)
               --keep-context        Do not make this cluster the current context
-              --plan <FILE>         Apply a plan saved by `plan --out`, if nothing has changed since (aws)
+              --plan <FILE>         Apply a plan saved by `plan --out`, and nothing that it does not list
               --restore-from <SRC>  Rebuild a lost cluster from a backup file, directory or S3 URL
               --identity <FILE>     File with the age private key of that backup; may be repeated
               --start-empty         If the cluster has lost all its data, start it without any
               --prune-tokens        Revoke the tokens that `tokens:` in the file lacks, for good
-              --accept-outage       Roll out node_settings with one or two replicas; in aws, also replace
+              --accept-outage       Restart nodes even with one or two replicas; in aws, also replace
                                     instances all at once
               --skip-preflight      Do not check permissions, quotas, zones and images first (aws)
               --accept-risk         Move data even to a node that is down or too small, and replace a volume
@@ -375,6 +375,8 @@ mod tests {
               --replace-instance <NODE>  Give this node a new instance, and keep its volume
               --replace-volume <NODE>    Delete this node's volume and instance, and rebuild its data
               --refresh-image            Replace instances that lack the latest image, one at a time
+              --install-jobs             Install the jobs for backups, alerts and Prometheus on every
+                                         instance again
               --repair-only              Only replace terminated instances, start retired ones and renew
                                          certificates; safe on a schedule (exit 10: a person is needed)
 

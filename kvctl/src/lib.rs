@@ -4,6 +4,8 @@
 //! Only `settings` resolves settings, only `error` turns errors into text and exit codes, and only `main` exits the
 //! process. Data goes to standard output and everything else to standard error.
 
+// The futures of `cluster up` nest deeper than the compiler allows by default.
+#![recursion_limit = "256"]
 #![cfg_attr(not(feature = "aws"), expect(dead_code, reason = "the build with AWS finds what nothing uses"))]
 
 pub mod advice;

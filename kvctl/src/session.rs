@@ -36,8 +36,6 @@ pub struct Session {
     pub(crate) accepts_risk: bool,
     /// Whether `cluster up` may start an empty store in the place of lost data.
     pub(crate) starts_empty: bool,
-    /// Whether a plan has changes of the declared tokens, which its provider does not know of.
-    pub(crate) has_token_changes: bool,
     /// Set during a restore into a closed cluster, to the command that would finish it.
     pub(crate) restore_command: Option<String>,
     /// The region and profile of the AWS cluster that the command is about to create, which has no context yet.
@@ -56,7 +54,6 @@ impl Session {
             tunnel_endpoints: Arc::default(),
             accepts_risk: false,
             starts_empty: false,
-            has_token_changes: false,
             restore_command: None,
             #[cfg(feature = "aws")]
             aws_access: None,
@@ -89,6 +86,19 @@ impl Session {
     #[must_use]
     pub(crate) fn is_machine_readable(&self) -> bool {
         self.settings.output != OutputMode::Table
+    }
+
+    /// Prints `document` in the selected JSON format, or calls `print_text`.
+    pub(crate) fn print_result(
+        &self,
+        document: &impl serde::Serialize,
+        print_text: impl FnOnce(&Ui) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        match self.settings.output {
+            OutputMode::Table => print_text(&self.ui),
+            OutputMode::Json => self.ui.json(document),
+            OutputMode::Jsonl => self.ui.json_line(document),
+        }
     }
 
     /// Returns the selected context and its name, with the connection overrides applied. Also sets in the UI which

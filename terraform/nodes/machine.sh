@@ -230,7 +230,7 @@ set_up_node() {
     [ -z "${JOBS:-}" ] || (
         die() { exit 1; }
         retry "the backup and metrics jobs" install_jobs
-    ) || say "the backup and metrics jobs could not be installed; to try again: kvctl cluster up"
+    ) || say "the backup and metrics jobs could not be installed; to try again: kvctl cluster up --install-jobs"
     (
         die() { exit 1; }
         retry "the node exporter" install_exporter

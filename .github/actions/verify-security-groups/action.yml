@@ -49,7 +49,7 @@ runs:
   steps:
     - id: verify
       shell: bash
-      run: python3 -B "$GITHUB_ACTION_PATH/verify_plan.py"
+      run: PYTHONPATH="$GITHUB_ACTION_PATH/.." python3 -B "$GITHUB_ACTION_PATH/verify_plan.py"
       env:
         INPUT_PLAN: ${{ inputs.plan }}
         INPUT_SOURCE_DIR: ${{ inputs.source-dir }}

@@ -1,7 +1,7 @@
 //! Computes a plan: the difference between desired and observed resources.
 //!
 //! [`Plan::between`] and [`Plan::removal`] are pure. The plan contains every decision with its reason and risk, in an
-//! executable order, so `apply` makes none. A plan can be saved and applied later if the resources have not changed
+//! executable order, so `apply` makes none. A plan can be applied after a prompt if the resources have not changed
 //! ([`Plan::basis`]). Resources that could not be read block the plan, and foreign resources are never changed.
 
 mod build;
@@ -20,7 +20,7 @@ mod render;
 mod repair;
 mod risk;
 mod role_upgrade;
-mod saved;
+mod staleness;
 mod subset;
 mod summary;
 #[cfg(test)]
@@ -40,11 +40,10 @@ pub use differences::{DifferenceState, ResourceDifference};
 pub(crate) use matching::is_default_group;
 pub use outage::Outage;
 pub use public_access::NewPublicAccess;
+pub(crate) use render::shorten_value;
 pub use repair::ReplacementRequest;
 pub use role_upgrade::RoleUpgrade;
-#[cfg(test)]
-pub(crate) use saved::PlanLoadError;
-pub use saved::StalePlan;
+pub use staleness::StalePlan;
 pub use transition::is_machine_of;
 pub use transition::{NodeTransition, TransitionState};
 pub use unattended::{NodeRepairs, RepairAction, RepairFacts};
@@ -52,7 +51,7 @@ pub use unattended::{NodeRepairs, RepairAction, RepairFacts};
 use crate::observed::{ObservedResource, UnreadableKinds};
 use crate::resource::{DesiredResource, Kind, OnChange, ROLE_TAG, ResourceKey};
 
-/// The format version of saved plans. Other versions are refused.
+/// The version of a plan's JSON.
 pub const FORMAT: u32 = 1;
 
 /// The index of a step in its plan.
@@ -184,7 +183,7 @@ pub struct PlanNote {
 /// The steps that reach the desired state, and any blockers that prevent them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The version of the saved plan format; see [`FORMAT`].
+    /// See [`FORMAT`].
     pub format: u32,
     /// The cluster's name (`project-environment`).
     pub cluster: String,

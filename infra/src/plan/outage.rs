@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::{Plan, PlanStep, Risk, StepAction};
 use crate::resource::{Instance, Kind, ROLE_TAG, ResourceKey, Spec};
+use crate::topology::NodeName;
 
 /// The nodes that a plan stops, when that is more than the cluster tolerates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -47,6 +48,13 @@ impl Plan {
             _ => None,
         });
         stopped.collect()
+    }
+
+    /// Returns the nodes that get a new instance.
+    #[must_use]
+    pub fn launched_nodes(&self) -> Vec<NodeName> {
+        let launches = self.instance_steps().filter(|step| matches!(step.action, StepAction::Create { .. }));
+        launches.filter_map(|step| step.key.role.parse().ok()).collect()
     }
 
     /// Returns the outage that the plan would cause at this replication factor, or `None` if the cluster stays

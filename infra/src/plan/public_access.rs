@@ -42,6 +42,27 @@ impl Plan {
         openings
     }
 
+    /// Describes the inbound rules that this plan adds for address ranges: all of them in an existing group, and the
+    /// public ones in a new group.
+    #[must_use]
+    pub fn describe_opened_ports(&self) -> Vec<String> {
+        let describe = |rule: &SecurityGroupRule| {
+            let (Peer::Cidr(source) | Peer::PrefixList(source)) = &rule.peer else { return None };
+            let group = rule.group.key()?;
+            let is_notable = self.ids.iter().any(|(key, _)| key == group) || public_source(rule).is_some();
+            let text = format!("security group {} admits {source} ({})", group.role, format_packets(rule));
+            (grants_access(rule) && is_notable).then_some(text)
+        };
+
+        let created = self.steps.iter().filter_map(|step| match &step.action {
+            StepAction::Create { resource } => Some(&resource.spec),
+            _ => None,
+        });
+        created
+            .filter_map(|spec| if let Spec::SecurityGroupRule(rule) = spec { describe(rule) } else { None })
+            .collect()
+    }
+
     /// Returns the public access that creating `rule` adds to an existing group, if any.
     fn access_added_by(&self, rule: &SecurityGroupRule, full_plan: &Self) -> Option<NewPublicAccess> {
         let group = rule.group.key()?;
@@ -60,14 +81,14 @@ impl Plan {
 /// Returns the source of an inbound rule, if it is a public CIDR block.
 fn public_source(rule: &SecurityGroupRule) -> Option<&str> {
     let Peer::Cidr(cidr) = &rule.peer else { return None };
+    let block: IpNet = cidr.parse().ok()?;
+    (grants_access(rule) && !is_private_ipv4(block)).then_some(cidr)
+}
+
+fn grants_access(rule: &SecurityGroupRule) -> bool {
     // The rule for ICMP "fragmentation needed" serves path MTU discovery and grants no access.
     let is_fragmentation_needed = rule.protocol == "icmp" && rule.ports == Some(PortRange::TOO_LARGE);
-    if rule.direction != Direction::In || is_fragmentation_needed {
-        return None;
-    }
-
-    let block: IpNet = cidr.parse().ok()?;
-    if is_private_ipv4(block) { None } else { Some(cidr) }
+    rule.direction == Direction::In && !is_fragmentation_needed
 }
 
 fn is_private_ipv4(block: IpNet) -> bool {

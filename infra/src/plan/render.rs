@@ -74,6 +74,19 @@ impl Plan {
     }
 }
 
+impl PlanStep {
+    /// Describes the settings that distinguish the step's resource from others of its kind.
+    #[must_use]
+    pub fn describe_settings(&self) -> String {
+        match &self.action {
+            StepAction::Create { resource }
+            | StepAction::Update { resource, .. }
+            | StepAction::Await { resource, .. } => describe_settings(&resource.spec),
+            StepAction::Delete { found } => describe_settings(&found.spec),
+        }
+    }
+}
+
 /// Formats the rows in aligned columns, with each row's changes indented below it.
 fn format_table(rows: &[StepRow]) -> String {
     let width = |column: fn(&StepRow) -> &str| rows.iter().map(|row| column(row).chars().count()).max().unwrap_or(0);
@@ -138,10 +151,12 @@ fn describe_step(step: &PlanStep, replaced: &BTreeSet<&ResourceKey>) -> String {
 }
 
 fn describe_change(change: &super::FieldDifference) -> String {
-    format!("{}: {} -> {}", change.field, truncate(&change.from), truncate(&change.to))
+    format!("{}: {} -> {}", change.field, shorten_value(&change.from), shorten_value(&change.to))
 }
 
-fn truncate(text: &str) -> String {
+/// Makes a field's value fit a line.
+pub(crate) fn shorten_value(text: &str) -> String {
+    let text = &text.replace('\n', " ");
     if text.chars().count() <= MAX_VALUE_LENGTH {
         return text.to_owned();
     }

@@ -5,6 +5,8 @@
 #[cfg(test)]
 mod tests;
 
+use serde::{Deserialize, Serialize};
+
 use super::transition::{has_volume, live_instances};
 use super::{Blocker, Plan, StepAction, TransitionState};
 use crate::observed::{ObservedCluster, ObservedResource, ResourceStatus};
@@ -12,7 +14,7 @@ use crate::resource::{DesiredResource, Kind};
 use crate::topology::NodeName;
 
 /// The replacements that the operator requests, beyond those that follow from the specification.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplacementRequest {
     /// Nodes that get a new instance and keep their volume.
     pub instances: Vec<NodeName>,
@@ -20,6 +22,8 @@ pub struct ReplacementRequest {
     pub volumes: Vec<NodeName>,
     /// Whether to replace the instances that do not run the image that the `image` parameter names now.
     pub refresh_image: bool,
+    /// Whether to install the scheduled jobs again on instances that should have them already.
+    pub install_jobs: bool,
 }
 
 fn belongs_to(found: &ObservedResource, kind: Kind, nodes: &[NodeName]) -> bool {

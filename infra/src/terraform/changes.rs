@@ -6,7 +6,9 @@
 use serde::Serialize;
 use serde_json::Value;
 
+use super::attributes::{self, AttributeChange, UNKNOWN_VALUE};
 use super::events::ChangeCounts;
+use crate::plan::shorten_value;
 
 /// The size limit of a plan. A plan of the reference network has 400 kB.
 const MAX_BYTES: usize = 256 * 1024 * 1024;
@@ -85,6 +87,20 @@ pub struct TerraformResourceChange {
     /// AWS refuses that if the two share a name or an address range.
     #[serde(skip)]
     pub duplicates_tainted: bool,
+    /// The values that an update changes, or that force a replacement.
+    #[serde(skip)]
+    pub attributes: Vec<AttributeChange>,
+}
+
+impl TerraformResourceChange {
+    /// Whether it only gives Terraform a token or certificate that kvctl has already delivered. Terraform cannot read
+    /// such a value back, so it writes the same one again.
+    #[must_use]
+    pub fn rewrites_delivered_secret(&self) -> bool {
+        let is_version =
+            |it: &AttributeChange| it.path == "value_wo_version" || it.after.as_deref() == Some(UNKNOWN_VALUE);
+        self.kind == "aws_ssm_parameter" && self.deed == ChangeAction::Update && self.attributes.iter().all(is_version)
+    }
 }
 
 /// A plan's changes, sorted by address.
@@ -184,7 +200,11 @@ impl TerraformChanges {
                 line.push_str(&format!("  (replaced because of {})", change.because.join(", ")));
             }
             if change.duplicates_tainted {
-                line.push_str("  (half created: `up` completes it, and only a saved plan replaces it)");
+                line.push_str("  (half created: `up` completes it)");
+            }
+            for AttributeChange { path, before, after } in &change.attributes {
+                let [before, after] = [before, after].map(|value| shorten_value(value.as_deref().unwrap_or("none")));
+                line.push_str(&format!("\n             {path}: {before} -> {after}"));
             }
             text.push_str(&line);
             text.push('\n');
@@ -209,6 +229,7 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
     let is_tainted = text("action_reason") == "replace_because_tainted";
     let creates_successor_first = actions == ["create", "delete"];
     let replace_paths = value.pointer("/change/replace_paths").and_then(Value::as_array);
+    let because: Vec<String> = replace_paths.into_iter().flatten().filter_map(first_path_segment).collect();
     let name = first_attribute(value, &["tags/Name", "name", "bucket"]);
     Some(TerraformResourceChange {
         address: text("address"),
@@ -218,9 +239,20 @@ fn parse_change(value: &Value) -> Option<TerraformResourceChange> {
         disruptive: is_destroyed && DISRUPTIVE_TYPES.contains(&kind.as_str()),
         deed: action,
         duplicates_tainted: is_tainted && creates_successor_first,
-        because: replace_paths.into_iter().flatten().filter_map(first_path_segment).collect(),
+        attributes: changed_attributes(&value["change"], action, &because),
+        because,
         kind,
     })
+}
+
+/// A replacement also changes every computed attribute, so only those that cause it are returned.
+fn changed_attributes(change: &Value, action: ChangeAction, causes: &[String]) -> Vec<AttributeChange> {
+    let is_cause = |it: &AttributeChange| causes.iter().any(|cause| it.path.split('.').next() == Some(cause));
+    match action {
+        ChangeAction::Update | ChangeAction::Import => attributes::find_changes(change),
+        ChangeAction::Replace => attributes::find_changes(change).into_iter().filter(is_cause).collect(),
+        ChangeAction::Create | ChangeAction::Delete | ChangeAction::Forget => Vec::new(),
+    }
 }
 
 /// Reduces the `actions` of a `resource_changes` entry to one. Returns `None` if the entry has nothing to do.
@@ -283,6 +315,7 @@ mod tests {
           import   aws_eip.taken
         ! replace  aws_lb.main  alb  (replaced because of internal, subnets)
           update   aws_s3_bucket.b  b
+                     bucket: none -> b
           forget   aws_volume.gone
           create   aws_vpc.main  kvstore-dev-vpc
         ");
@@ -301,7 +334,7 @@ mod tests {
         insta::assert_snapshot!(format!("{}\n{}", changes.verdict(), changes.listing()), @r"
         2 to create, 0 to change, 2 to destroy
           replace  aws_eip.nat
-          replace  aws_iam_role.nodes  (half created: `up` completes it, and only a saved plan replaces it)
+          replace  aws_iam_role.nodes  (half created: `up` completes it)
         ");
     }
 

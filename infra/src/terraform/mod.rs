@@ -10,6 +10,7 @@
 
 mod addresses;
 mod adoption;
+mod attributes;
 mod backend;
 pub mod certificate;
 mod changes;
@@ -29,6 +30,7 @@ pub use addresses::{AclAssociationIds, NOT_IMPORTED};
 pub use adoption::{
     AdoptionInputs, AdoptionRefusal, KVCTL, Step as AdoptionStep, TERRAFORM, plan_move_to_kvctl, plan_move_to_terraform,
 };
+pub use attributes::{AttributeChange, UNKNOWN_VALUE};
 pub use backend::StateBackend;
 pub use changes::{ChangeAction, ChangesError, TerraformChanges, TerraformResourceChange};
 pub use events::{ChangeCounts, Diagnostic, DiagnosticSeverity, MAX_LINE_BYTES, TerraformEvent, TerraformPhase, parse};

@@ -128,7 +128,10 @@ impl HintCompleter {
                 let command = &text[found.place.clone()];
                 let is_for_other_cluster = found.cluster_name.is_some() && found.cluster_name != cluster;
                 let chooses_its_data = found.has("restore-from") || found.has("start-empty");
-                if found.path != ["cluster", "up"] || is_for_other_cluster || chooses_its_data {
+                // A saved plan has its own repairs.
+                let repairs = ["replace-instance", "replace-volume", "refresh-image", "install-jobs", "repair-only"];
+                let conflicts = options.starts_with("--plan") && repairs.iter().any(|flag| found.has(flag));
+                if found.path != ["cluster", "up"] || is_for_other_cluster || chooses_its_data || conflicts {
                     return command.to_owned();
                 }
                 format!("{command} {options}")

@@ -1,13 +1,10 @@
 //! The commands that run an engine. Each loads the cluster, selects the engine, and opens a transaction if it may change
 //! the cluster.
 //!
-//! Each also ends the event stream of `-o jsonl`, so that a reader can distinguish a failure from a kill.
-
-use std::path::Path;
+//! Each also ends the event stream of `-o jsonl`, unless `cluster::change` has more to do after it.
 
 use infra::network::Network;
 use infra::provider::aws::configured_region;
-use serde::Serialize;
 
 use super::account::connection::{AwsTarget, resolve};
 use super::account::daemon_record;
@@ -21,35 +18,13 @@ use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::health::status::ClusterAssessment;
-use crate::lifecycle::options::{
-    AdoptOptions, DownOptions, PlanOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
-};
+use crate::lifecycle::options::{AdoptOptions, DownOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions};
+use crate::lifecycle::partitions;
+use crate::lifecycle::plan::ClusterPlan;
 use crate::lifecycle::request::ClusterRequest;
 use crate::lifecycle::unfinished::repair_refusal;
-use crate::lifecycle::{certificates, partitions};
+use crate::lifecycle::up_report::{UpOutcome, with_end_event};
 use crate::session::Session;
-use crate::state::certificate_plan::CertificatePlan;
-use crate::ui::OutputMode;
-
-#[derive(Serialize)]
-struct EndEvent {
-    event: &'static str,
-    exit_code: u8,
-}
-
-/// Runs a command, and prints the final event with its exit code.
-async fn with_end_event(
-    session: &Session,
-    command: impl Future<Output = Result<Exit, CommandError>>,
-) -> Result<Exit, CommandError> {
-    let result = command.await;
-    if session.settings.output == OutputMode::Jsonl {
-        let exit = result.as_ref().map_or_else(CommandError::exit, |exit| *exit);
-        let exit_code = if exit == Exit::Ok && session.has_token_changes { Exit::Findings } else { exit } as u8;
-        session.ui.json_line(&EndEvent { event: "end", exit_code })?;
-    }
-    result
-}
 
 /// Loads the cluster. Warns if no file or record names its region and the default differs from the AWS configuration.
 async fn load_cluster(
@@ -75,25 +50,35 @@ fn select_engine(tools: &ToolOptions, target: &AwsTarget) -> AwsEngine {
     tools.engine.or(target.pinned.as_ref().map(|place| place.engine)).unwrap_or_default()
 }
 
-/// Runs `cluster plan`, which is a dry run of `up` that can save its plan.
+/// Plans `up` without changing anything.
 pub(crate) async fn plan(
     session: &Session,
     request: &ClusterRequest,
-    options: &PlanOptions,
-) -> Result<Exit, CommandError> {
-    with_end_event(session, Box::pin(plan_or_apply(session, request, &options.as_dry_run(), options.out.as_deref())))
-        .await
+    options: &UpOptions,
+) -> Result<ClusterPlan, CommandError> {
+    let (target, engine) = Box::pin(load_for_up(session, request, options)).await?;
+    match engine {
+        AwsEngine::Sdk => Box::pin(sdk::plan::run(session, &target, options)).await,
+        AwsEngine::Terraform => Box::pin(terraform::plan::run(session, &target, options)).await,
+    }
 }
 
-pub(crate) async fn up(session: &Session, request: &ClusterRequest, options: &UpOptions) -> Result<Exit, CommandError> {
-    if options.repair_only {
-        return with_end_event(session, Box::pin(repair(session, request, options))).await;
-    }
-    with_end_event(session, Box::pin(plan_or_apply(session, request, options, None))).await
+pub(crate) async fn up(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &UpOptions,
+) -> Result<UpOutcome, CommandError> {
+    let (target, engine) = Box::pin(load_for_up(session, request, options)).await?;
+    let up = async |command: AwsCommand<'_>| super::up::run(command, engine, options).await;
+    Box::pin(in_transaction(session, &target, SecretUse::Required, up)).await
 }
 
 /// Runs `up --repair-only`. The request only selects the cluster, whose recorded specification is used.
-async fn repair(session: &Session, request: &ClusterRequest, options: &UpOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn repair(
+    session: &Session,
+    request: &ClusterRequest,
+    options: &UpOptions,
+) -> Result<Exit, CommandError> {
     let selected = load_cluster(session, request, SecretUse::Required).await?;
     if !has_record(&selected.dir)? {
         return Err(repair_refusal(&format!("{} has no state in {}", selected.name, selected.network.region())));
@@ -109,23 +94,22 @@ async fn repair(session: &Session, request: &ClusterRequest, options: &UpOptions
     Box::pin(in_transaction(session, target, SecretUse::Required, repair)).await
 }
 
-/// Runs `up`. A dry run only prints the plan, and saves it to `out` if that is given.
-async fn plan_or_apply(
+/// Loads the cluster with the specification that `up` would apply, and selects its engine.
+async fn load_for_up(
     session: &Session,
     request: &ClusterRequest,
     options: &UpOptions,
-    out: Option<&Path>,
-) -> Result<Exit, CommandError> {
+) -> Result<(AwsTarget, AwsEngine), CommandError> {
     let tools = &options.tools;
     terraform::check_binary(session, tools).await?;
 
-    // A dry run needs the secrets only under Terraform. The engine is known only once the cluster is loaded, so that
+    // A dry run needs the nodes' secrets only under Terraform. The engine is known only once the cluster is loaded, so that
     // case loads it a second time.
     let secrets = if options.dry_run { SecretUse::IfCached } else { SecretUse::Required };
     let mut target = load_cluster(session, request, secrets).await?;
     let engine = select_engine(tools, &target);
     if options.dry_run && engine == AwsEngine::Terraform {
-        target = Box::pin(resolve_current(session, request, SecretUse::Required)).await?;
+        target = Box::pin(resolve_current(session, request, SecretUse::OfNodes)).await?;
     }
 
     // `up` records this choice. A cluster from before the records is known by its binary, and keeps its settings.
@@ -133,21 +117,12 @@ async fn plan_or_apply(
         target.network = target.network.with_backups_by_default();
     }
 
-    let purpose = PlacementPurpose::for_up(options.dry_run, options.plan.is_some());
-    let target = &Box::pin(place_in_vpc(session, target, purpose)).await?;
-    daemon_record::check_declared_settings(target)?;
+    let purpose = PlacementPurpose::for_up(options.dry_run, options.review.saved.is_some());
+    let target = Box::pin(place_in_vpc(session, target, purpose)).await?;
+    daemon_record::check_declared_settings(&target)?;
     let spec = target.network.draft();
     partitions::warn_if_too_few(session, spec.partitions, spec.replicas, spec.zones.iter().map(|zone| zone.nodes));
-    if !options.dry_run {
-        let up = async |command: AwsCommand<'_>| super::up::run(command, engine, options).await;
-        return Box::pin(in_transaction(session, target, SecretUse::Required, up)).await;
-    }
-
-    certificates::note_due(session, &target.dir, CertificatePlan::of_network(&target.network));
-    match engine {
-        AwsEngine::Sdk => Box::pin(sdk::plan::run(session, target, options, out)).await,
-        AwsEngine::Terraform => Box::pin(terraform::plan::run(session, target, options, out)).await,
-    }
+    Ok((target, engine))
 }
 
 pub(crate) async fn down(
@@ -214,13 +189,13 @@ pub(crate) async fn recorded_network(session: &Session, request: &ClusterRequest
     read_network(&path)
 }
 
-/// Runs a subcommand of `kvctl terraform`. Three of them are `cluster` commands with that engine.
+/// Runs a subcommand of `kvctl terraform`. `destroy` is `cluster down` with that engine.
 pub(crate) async fn terraform_step(
     session: &Session,
     request: &ClusterRequest,
     options: &TerraformOptions,
 ) -> Result<Exit, CommandError> {
-    let base = options.as_up();
+    let tools = options.tools();
     let setup = TerraformSetup { terraform: options.terraform.as_deref(), ..TerraformSetup::default() };
     let find_cluster = async |secrets, purpose| {
         let target = load_cluster(session, request, secrets).await?;
@@ -228,16 +203,6 @@ pub(crate) async fn terraform_step(
     };
 
     match options.step.clone() {
-        TerraformStep::Plan { kvnode, out, skip_preflight } => {
-            let options = UpOptions { kvnode, dry_run: true, skip_preflight, ..base };
-            with_end_event(session, Box::pin(plan_or_apply(session, request, &options, out.as_deref()))).await
-        }
-        TerraformStep::Apply { kvnode, plan, timeout, accept_outage, accept_risk, skip_preflight } => {
-            let mut session = session.clone();
-            session.accepts_risk = accept_risk;
-            let options = UpOptions { kvnode, plan, timeout: Some(timeout), accept_outage, skip_preflight, ..base };
-            up(&session, request, &options).await
-        }
         TerraformStep::Destroy { delete_data, dry_run, timeout } => {
             down(session, request, &DownOptions { delete_data, dry_run, timeout: Some(timeout), ..options.as_down() })
                 .await
@@ -248,7 +213,7 @@ pub(crate) async fn terraform_step(
         }
         TerraformStep::Bootstrap { dry_run } => {
             let command = async {
-                terraform::check_binary(session, &base.tools).await?;
+                terraform::check_binary(session, &tools).await?;
                 let target = find_cluster(SecretUse::None, PlacementPurpose::Inspect).await?;
                 terraform::bootstrap::run(session, &target, setup, dry_run).await
             };
@@ -256,7 +221,7 @@ pub(crate) async fn terraform_step(
         }
         TerraformStep::Unlock { id } => {
             let command = async {
-                terraform::check_binary(session, &base.tools).await?;
+                terraform::check_binary(session, &tools).await?;
                 let target = find_cluster(SecretUse::None, PlacementPurpose::Inspect).await?;
                 let unlock = async |command: AwsCommand<'_>| terraform::unlock::run(command, setup, &id).await;
                 in_transaction(session, &target, SecretUse::None, unlock).await

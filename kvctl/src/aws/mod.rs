@@ -8,6 +8,7 @@ mod account;
 mod change;
 mod command;
 mod control;
+mod declared;
 mod down;
 mod engine;
 mod list;
@@ -26,7 +27,12 @@ mod verify;
 pub(crate) use account::connection::resolve;
 pub(crate) use account::daemon_record::recorded_settings;
 pub(crate) use account::placement::suggest_network;
-pub(crate) use command::{adopt, assess, down, plan, recorded_network, status, terraform_step as terraform, up};
+pub(crate) use command::{
+    adopt, assess, down, plan, recorded_network, repair, status, terraform_step as terraform, up,
+};
+pub(crate) use declared::{
+    fetch_metrics, fetch_state, find_kvnode, record_releases, record_revision, recorded_releases, recorded_tokens,
+};
 pub(crate) use engine::terraform::preview::plan as terraform_preview;
 pub(crate) use infra::provider::aws::configured_region;
 pub(crate) use list::{clusters, discover};

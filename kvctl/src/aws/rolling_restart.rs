@@ -67,10 +67,10 @@ impl SettingsProvider for AwsCommand<'_> {
 
 pub(super) type AwsSettingsRollout<'a> = SettingsRollout<'a, AwsCommand<'a>>;
 
-/// Prepares the rollout of the file's `node_settings` for `up`. A saved plan has none.
+/// Prepares the rollout of the file's `node_settings` for `up`.
 pub(super) fn settings_rollout<'a>(command: AwsCommand<'a>, up: &'a UpOptions) -> AwsSettingsRollout<'a> {
     let AwsCommand { session, target, .. } = command;
-    let declared = target.declared_settings.as_ref().filter(|_| up.plan.is_none());
+    let declared = target.declared_settings.as_ref();
     // As in `plan`, a silent agent is no reason to restart a node that was launched or last rolled with these settings.
     let assumed = Some(node_settings::parse(&target.network.draft().node_settings).unwrap_or_default());
     SettingsRollout { assumed, ..SettingsRollout::new(session, &target.dir, command, declared, up) }
@@ -78,15 +78,8 @@ pub(super) fn settings_rollout<'a>(command: AwsCommand<'a>, up: &'a UpOptions) -
 
 /// Finishes the rollout, and records the settings for new instances. Returns whether any node has changed.
 pub(super) async fn finish_settings(rollout: &AwsSettingsRollout<'_>) -> Result<bool, CommandError> {
-    let AwsCommand { session, target, transaction } = rollout.provider;
-    let Some(declared) = rollout.declared else {
-        if target.declared_settings.is_some() {
-            session
-                .ui
-                .note("note: a saved plan restarts no node for node_settings; to apply them, run up with -f alone");
-        }
-        return Ok(false);
-    };
+    let AwsCommand { target, transaction, .. } = rollout.provider;
+    let Some(declared) = rollout.declared else { return Ok(false) };
 
     let has_rolled = rollout.finish().await?;
     let recorded = daemon_record::recorded_settings(target)?;
@@ -132,7 +125,8 @@ async fn roll(
     }
     let mut result = setup.run(session, &driver).await;
     // `up` rolls only the nodes that differ, and records the settings itself.
-    if restarts_nodes && options.purpose == RollPurpose::RollingRestart && matches!(result, Ok(Exit::Ok)) {
+    let is_whole_roll = matches!(options.purpose, RollPurpose::RollingRestart | RollPurpose::Upgrade);
+    if restarts_nodes && is_whole_roll && matches!(result, Ok(Exit::Ok)) {
         result = daemon_record::record_roll(session, target, &change, &rolled).map(|()| Exit::Ok);
     }
 

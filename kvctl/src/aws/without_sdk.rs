@@ -6,11 +6,12 @@ pub(crate) mod target;
 
 use std::convert::Infallible;
 use std::marker::PhantomData;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use infra::network::Network;
 use infra::verify::exposure::inventory::Inventory;
 use infra::verify::snapshot::{Snapshot, UnseenQuery};
+use kvnode_api::tokens::TokenListDocument;
 
 use crate::aws::target::AwsTarget;
 use crate::error::CommandError;
@@ -21,10 +22,13 @@ use crate::lifecycle::listing::ListedCluster;
 use crate::lifecycle::logs::{LogOptions, LogSink};
 use crate::lifecycle::node_settings::RecordedSettings;
 use crate::lifecycle::options::{
-    AdoptOptions, AffectedCredentials, ApiAccess, DownOptions, PlanOptions, ShareOptions, TerraformOptions, UpOptions,
+    AdoptOptions, AffectedCredentials, ApiAccess, DownOptions, ShareOptions, TerraformOptions, UpOptions,
 };
+use crate::lifecycle::plan::ClusterPlan;
 use crate::lifecycle::request::ClusterRequest;
+use crate::lifecycle::up_report::UpOutcome;
 use crate::nodes::credentials::NodeMetrics;
+use crate::nodes::metrics::NodeReleases;
 use crate::roll::runner::RollOptions;
 use crate::session::Session;
 
@@ -35,11 +39,43 @@ pub(crate) fn unavailable() -> CommandError {
     )
 }
 
-pub(crate) async fn plan(_: &Session, _: &ClusterRequest, _: &PlanOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn plan(_: &Session, _: &ClusterRequest, _: &UpOptions) -> Result<ClusterPlan, CommandError> {
     Err(unavailable())
 }
 
-pub(crate) async fn up(_: &Session, _: &ClusterRequest, _: &UpOptions) -> Result<Exit, CommandError> {
+pub(crate) async fn up(_: &Session, _: &ClusterRequest, _: &UpOptions) -> Result<UpOutcome, CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn repair(_: &Session, _: &ClusterRequest, _: &UpOptions) -> Result<Exit, CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn fetch_state(_: &Session, _: &ClusterRequest) -> Result<(), CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn recorded_tokens(_: &Session, _: &ClusterRequest) -> Result<TokenListDocument, String> {
+    Err(unavailable().message().to_owned())
+}
+
+pub(crate) async fn fetch_metrics(_: &Session, _: &AwsTarget) -> Result<NodeMetrics, CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn recorded_releases(_: &Session, _: &AwsTarget) -> Result<NodeReleases, CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn record_releases(_: &Session, _: &AwsTarget, _: &NodeReleases) -> Result<(), CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) fn find_kvnode(_: &Session, _: &ClusterRequest, _: Option<&Path>) -> Result<PathBuf, CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn record_revision(_: &Session, _: &AwsTarget, _: &str) -> Result<(), CommandError> {
     Err(unavailable())
 }
 

@@ -19,6 +19,7 @@ mod logs;
 mod lost_data;
 mod observation;
 mod plan;
+mod programs;
 mod progress;
 mod requirements;
 mod status;
@@ -31,7 +32,8 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::hosts::control::cluster_state;
 use crate::lifecycle::health::status::ClusterAssessment;
-use crate::lifecycle::options::{DownOptions, PlanOptions, UpOptions};
+use crate::lifecycle::options::{DownOptions, UpOptions};
+use crate::lifecycle::plan::ClusterPlan;
 use crate::lifecycle::request::ClusterRequest;
 use crate::session::Session;
 use crate::ui::pluralize;
@@ -42,30 +44,20 @@ pub(crate) use credentials::{check_directory_is_current, deliver};
 pub(crate) use disruptions::{drill, rolling_restart};
 pub(crate) use logs::run as logs;
 pub(crate) use target::{HostsTarget, apply_layout, resolve};
+pub(crate) use up::run as up;
 
 /// The name of this provider in contexts.
 pub(crate) const PROVIDER: &str = "hosts";
 
-/// Runs `cluster plan` for a cluster on existing hosts.
+/// Plans `cluster up` for a cluster on existing hosts.
 pub(crate) async fn plan(
     session: &Session,
     request: &ClusterRequest,
-    plan: &PlanOptions,
-) -> Result<Exit, CommandError> {
+    up: &UpOptions,
+) -> Result<ClusterPlan, CommandError> {
     let target = resolve(session, request)?;
-    let given_binary = None;
-    plan::run(session, &target, request.node_settings(), given_binary, plan.tools.ansible.as_deref()).await
-}
-
-/// Runs `cluster up` for a cluster on existing hosts.
-pub(crate) async fn up(session: &Session, request: &ClusterRequest, up: &UpOptions) -> Result<Exit, CommandError> {
-    let ansible = up.tools.ansible.as_deref();
-    let binary = up.kvnode.as_deref();
-    if up.dry_run {
-        return plan::run(session, &resolve(session, request)?, request.node_settings(), binary, ansible).await;
-    }
-    let options = up::HostsUpOptions { request, binary, ansible, up };
-    up::run(session, &options).await
+    up::check_specification(session, &target)?;
+    plan::make(session, &target, request.node_settings(), up).await
 }
 
 /// Runs `cluster down` for a cluster on existing hosts.

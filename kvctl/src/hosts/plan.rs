@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use infra::hosts::{DEFAULT_DATA_DIR, FirewallScope, Host, Hosts};
+use infra::spec::Specification;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -19,19 +20,20 @@ use super::control::ssh::Ssh;
 use super::control::{inventory, service};
 use super::lost_data::{self, DataEvidence};
 use super::observation::{self, is_set_up};
+use super::programs::{find_ansible, select_binary};
 use super::progress::{AnsibleDisplay, strip_role};
-use super::target::HostsTarget;
-use super::up::{find_ansible, select_binary};
+use super::target::{HostsTarget, read_recorded};
 use super::{access, failure, requirements};
 use crate::error::CommandError;
-use crate::exit_code::Exit;
+use crate::lifecycle::options::UpOptions;
+use crate::lifecycle::plan::{Action, Change, ClusterPlan, HazardKind, PlanBasis, Subject, revision};
 use crate::lifecycle::ring::resize::ResizePlan;
-use crate::lifecycle::{certificates, partitions};
+use crate::lifecycle::{certificates, node_settings};
 use crate::nodes::shared_settings::NodeSettings;
 use crate::roll::settings::SettingsPlan;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
-use crate::ui::Tone;
+use crate::tools::digest::sha256;
 use crate::ui::table::draw_ranked_table;
 
 /// Timeout of Ansible's check mode run over all hosts.
@@ -69,18 +71,31 @@ impl HostPlanRow {
         let zone = host.node.zone.to_string();
         Self { node, zone, host: host.ssh_host.clone(), action, because, installs: Vec::new() }
     }
+
+    /// Returns the change of a host that stays or joins. `tasks` are those that check mode has found.
+    fn to_change(&self, tasks: Option<&Vec<String>>) -> Option<Change> {
+        let change = |action| Change::new(Subject::Node, action, &self.node);
+        match self.action {
+            "set up" => {
+                Some(change(Action::Create).with_value("host", None, Some(&self.host)).with_detail(&self.because))
+            }
+            "start" => Some(change(Action::Start).with_detail(&self.because)),
+            "change" => {
+                let add_task = |change: Change, task: &String| change.with_value(task, Some("pending"), Some("done"));
+                Some(tasks.into_iter().flatten().fold(change(Action::Update), add_task))
+            }
+            _ => None,
+        }
+    }
 }
 
-/// Runs the checks of `up`, then prints a row for each host. The exit code reports an absent host first, and otherwise
-/// whether anything would change.
-pub(super) async fn run(
+/// Runs the checks of `up`, and plans each host. An absent host decides the exit code.
+pub(super) async fn make(
     session: &Session,
     target: &HostsTarget,
     declared: Option<&NodeSettings>,
-    binary: Option<&Path>,
-    ansible: Option<&Path>,
-) -> Result<Exit, CommandError> {
-    partitions::warn_for_topology(session, target.desired.topology());
+    up: &UpOptions,
+) -> Result<ClusterPlan, CommandError> {
     let ssh = observation::ssh_client(session, target)?;
     let observations = observation::observe(&ssh, &target.hosts).await;
     if let DataEvidence::Lost(lost) = lost_data::assess(target, &observations) {
@@ -89,10 +104,8 @@ pub(super) async fn run(
 
     let (change, staying) = HostChange::classify(target, observations)?;
     let managed = observation::refuse_unmanaged(target, staying)?;
-    observation::check_binary_compatible(
-        &select_binary(session, target, binary)?,
-        managed.iter().map(|(host, facts)| (*host, facts)),
-    )?;
+    let binary = select_binary(session, target, up.kvnode.as_deref())?;
+    observation::check_binary_compatible(&binary, managed.iter().map(|(host, facts)| (*host, facts)))?;
     let reached = change.absent.exclude_from(target.desired.hosts());
     let inspections = requirements::check(session, &ssh, &target.desired, &reached).await?;
     access::open_tunnels(session, target).await?;
@@ -103,7 +116,7 @@ pub(super) async fn run(
     let pending_tasks = if set_up_nodes.is_empty() {
         BTreeMap::new()
     } else {
-        run_check_mode(session, target, ansible, &set_up_nodes).await?
+        run_check_mode(session, target, up.tools.ansible.as_deref(), &set_up_nodes).await?
     };
 
     let rows = plan_rows(target, &change, &managed, &pending_tasks, &inspections);
@@ -112,9 +125,80 @@ pub(super) async fn run(
     }
 
     let settings = preview_settings(&ssh, target, declared, &managed).await;
-    let exit = show(session, target, rows, &change.preview_resize(target.state.formed).await, &settings)?;
-    warn_of_absent_hosts(session, &change.absent);
-    Ok(change.absent.exit().unwrap_or(exit))
+    let ring = change.preview_resize(target.state.formed).await;
+    let mut plan = plan_without_playbook(target, declared, &ring, &settings)?;
+    plan.changes.extend(rows.iter().filter_map(|row| row.to_change(pending_tasks.get(&row.node))));
+    if up.is_reviewed() && !plan.is_empty() {
+        plan.basis.binaries.insert("kvnode".to_owned(), sha256(&binary)?);
+    }
+
+    list_hosts(&mut plan, target, rows, &ring, &settings);
+    if !change.absent.is_empty() {
+        plan.add_unknown(Subject::Node, format!("{} cannot be reached", change.absent.names()));
+        plan.failure_exit = change.absent.exit();
+    }
+    if up.dry_run {
+        warn_of_absent_hosts(session, &change.absent);
+    }
+    Ok(plan)
+}
+
+/// Plans everything but the tasks of the playbook, which only its check mode can list.
+pub(super) fn plan_without_playbook(
+    target: &HostsTarget,
+    declared: Option<&NodeSettings>,
+    ring: &ResizePlan,
+    settings: &SettingsPlan,
+) -> Result<ClusterPlan, CommandError> {
+    let HostsTarget { dir, state, hosts, desired } = target;
+    let recorded = read_recorded(dir).transpose()?;
+    let basis = PlanBasis {
+        specification: Some(Specification::Hosts(Box::new(desired.clone()))),
+        revision: revision::load(dir)?,
+        is_new: recorded.is_none(),
+        ..PlanBasis::default()
+    };
+    let mut plan = ClusterPlan::new(target.name().as_str(), basis);
+
+    if !state.formed {
+        plan.changes.push(Change::new(Subject::Data, Action::Create, "the ring"));
+    }
+    ring.add_to(&mut plan);
+    add_opened_ports(&mut plan, recorded.as_ref(), desired);
+    plan.add_specification(recorded.as_ref().map(with_node_names).as_ref(), &with_node_names(desired));
+    node_settings::plan_resumption(&mut plan, dir, declared);
+    plan.add_settings(settings, desired.draft().replicas);
+    certificates::plan_renewal(&mut plan, dir, CertificatePlan::of_topology(hosts.topology()));
+    Ok(plan)
+}
+
+/// Writes out each host's name, because a name that is left out equals the one that the host gets.
+fn with_node_names(hosts: &Hosts) -> Specification {
+    let named = Hosts::parse_with(hosts.draft().clone().after(hosts), hosts.setup().clone());
+    Specification::Hosts(Box::new(named.expect("invariant: hosts stay valid under their own names")))
+}
+
+/// Names what the hosts' firewalls will admit that they did not before.
+fn add_opened_ports(plan: &mut ClusterPlan, recorded: Option<&Hosts>, desired: &Hosts) {
+    let describe = |hosts: &Hosts| {
+        let (spec, options) = (hosts.draft(), hosts.setup());
+        let mut admitted = Vec::from_iter(spec.client_cidrs.iter().map(|cidr| format!("{cidr} to the API")));
+        admitted.extend(spec.monitoring_cidrs.iter().map(|cidr| format!("{cidr} to the hosts' metrics")));
+        if options.firewall == Some(false) {
+            admitted.push("everything, because `firewall` is off".to_owned());
+        } else if options.firewall_scope == Some(FirewallScope::OwnPorts) {
+            admitted.push("everything to the ports that kvstore does not use".to_owned());
+        }
+        admitted
+    };
+
+    let before = recorded.map(describe).unwrap_or_default();
+    let mut opened = Vec::from_iter(describe(desired).into_iter().filter(|admitted| !before.contains(admitted)));
+    let earlier_rules = recorded.map_or(&[][..], |hosts| &hosts.setup().firewall_more_rules);
+    if desired.setup().firewall_more_rules.iter().any(|rule| !earlier_rules.contains(rule)) {
+        opened.push("what the new entries of `firewall_more_rules` allow".to_owned());
+    }
+    opened.iter().for_each(|what| plan.add_hazard(HazardKind::OpenedPort, format!("the firewall admits {what}")));
 }
 
 /// Previews the change of the nodes' settings. A new host first starts with the recorded ones.
@@ -274,64 +358,50 @@ fn leaving_row(host: &Host, lost: &[(Host, String)]) -> HostPlanRow {
     HostPlanRow::new(host, "remove", because)
 }
 
-/// Prints the plan as JSON or as a table. Returns `Exit::Findings` if anything would change.
-fn show(
-    session: &Session,
+/// Gives `plan` its table of hosts and its JSON fields.
+fn list_hosts(
+    plan: &mut ClusterPlan,
     target: &HostsTarget,
     mut rows: Vec<HostPlanRow>,
     ring: &ResizePlan,
     settings: &SettingsPlan,
-) -> Result<Exit, CommandError> {
-    certificates::note_due(session, &target.dir, CertificatePlan::of_topology(target.hosts.topology()));
+) {
     let restarts = |row: &HostPlanRow| settings.restart.iter().any(|node| node.as_str() == row.node);
     for row in rows.iter_mut().filter(|row| row.action == "keep" && restarts(row)) {
         row.action = "restart";
         "it may not run with node_settings yet".clone_into(&mut row.because);
     }
 
-    let cluster = target.name().to_string();
     let forms_ring = !target.state.formed;
     let changed_hosts = rows.iter().filter(|row| row.action != "keep").count();
-    let changes = changed_hosts > 0 || forms_ring || !ring.is_empty();
-    let exit = if changes { Exit::Findings } else { Exit::Ok };
-
-    if session.is_machine_readable() {
-        let ring = if ring.is_empty() { None } else { Some(ring) };
-        session.ui.json(&HostsPlanReport {
-            cluster,
-            changes,
-            forms_ring,
-            hosts: rows,
-            ring,
-            node_settings: settings,
-        })?;
-        return Ok(exit);
-    }
-
     let ring_note = if forms_ring { "; then the ring is formed" } else { "" };
-    let (tone, label) = if changes { (Tone::Warning, "CHANGES") } else { (Tone::Good, "NOTHING TO DO") };
-    let total = rows.len();
-    session
-        .ui
-        .line(format!("{}  {cluster}: {changed_hosts} of {total} hosts{ring_note}", session.ui.paint(tone, label)))?;
-
-    print_details(session, rows, ring)?;
-    settings.lines().iter().try_for_each(|line| session.ui.line(format!("  {line}")))?;
-    Ok(exit)
+    let listing = &mut plan.listing;
+    listing.has_steps = changed_hosts > 0 || forms_ring || !ring.is_empty();
+    listing.summary = format!("{changed_hosts} of {} hosts{ring_note}", rows.len());
+    listing.idle_verdict = Some("NOTHING TO DO");
+    listing.indent = "  ";
+    listing.steps = render_details(&rows, ring);
+    listing.set_fields(&HostsPlanReport {
+        cluster: target.name().to_string(),
+        changes: listing.has_steps,
+        forms_ring,
+        hosts: rows,
+        ring: Some(ring).filter(|ring| !ring.is_empty()),
+        node_settings: settings,
+    });
 }
 
-/// Prints the table of hosts, what would be installed, and the ring change.
-fn print_details(session: &Session, rows: Vec<HostPlanRow>, ring: &ResizePlan) -> Result<(), CommandError> {
-    let installs = render_installs(&rows);
-    let cells = |row: HostPlanRow| [row.action.to_owned(), row.zone, row.node, row.host, row.because];
-    let rows: Vec<[String; 5]> = rows.into_iter().map(cells).collect();
+/// Renders the table of hosts, what would be installed, and the ring change.
+fn render_details(rows: &[HostPlanRow], ring: &ResizePlan) -> String {
+    let cells = |row: &HostPlanRow| [row.action, &row.zone, &row.node, &row.host, &row.because].map(str::to_owned);
+    let cells: Vec<[String; 5]> = rows.iter().map(cells).collect();
     // These are column indexes. A narrow terminal loses the last ones first: zone, then host.
     let columns_by_importance = [0, 2, 4, 3, 1];
-    session.ui.line(draw_ranked_table(["action", "zone", "node", "host", "because"], columns_by_importance, &rows))?;
-    for line in installs.iter().map(String::as_str).chain(ring.to_string().lines()) {
-        session.ui.line(format!("  {line}"))?;
-    }
-    Ok(())
+    let table = draw_ranked_table(["action", "zone", "node", "host", "because"], columns_by_importance, &cells);
+
+    let (installs, ring) = (render_installs(rows), ring.to_string());
+    let lines = installs.iter().map(String::as_str).chain(ring.lines());
+    lines.fold(format!("{table}\n"), |text, line| format!("{text}  {line}\n"))
 }
 
 #[cfg(test)]

@@ -110,13 +110,18 @@ fn load_saved(session: &Session, request: &ClusterRequest) -> Result<Hosts, Comm
     let name = request.cluster_name()?;
     let dir = cluster_state::cluster_dir(&session.settings.state_dir, &name);
 
-    // The target file exists only while an `up` is unfinished. It takes precedence, so that the change resumes.
-    let paths = [cluster_state::target_spec_file(&dir), cluster_state::specification_file(&dir)];
-    if let Some(path) = paths.iter().find(|path| path.exists()) {
-        return read(path);
+    if let Some(recorded) = read_recorded(&dir) {
+        return recorded;
     }
     Err(CommandError::usage(format!("this machine knows no cluster {name} on hosts"))
         .hint("pass its description: -f cluster.yaml; write one: kvctl cluster init --provider hosts"))
+}
+
+/// Reads the specification that `up` has last applied or begun to apply, if there is one.
+pub(super) fn read_recorded(dir: &ClusterDir) -> Option<Result<Hosts, CommandError>> {
+    // The target file exists only while an `up` is unfinished. It takes precedence, so that the change resumes.
+    let paths = [cluster_state::target_spec_file(dir), cluster_state::specification_file(dir)];
+    paths.iter().find(|path| path.exists()).map(|path| read(path))
 }
 
 /// Reads the hosts from a specification file.

@@ -4,7 +4,7 @@
 //! only `node_settings` are rolled out. Other pending restarts are reported at the end. Hosts are cleaned only after their nodes have left the ring. If a host of a
 //! formed cluster is absent, the others are started, but the ring is not changed.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use infra::hosts::Host;
@@ -21,10 +21,11 @@ use super::control::facts::HostFacts;
 use super::control::ssh::Ssh;
 use super::control::{cluster_state, inventory, read_token};
 use super::disruptions::HostsSettings;
+use super::programs::{find_ansible, select_binary, store_binary};
 use super::progress::AnsibleDisplay;
 use super::requirements::{self, Inspections};
 use super::target::{HostsTarget, read, resolve};
-use super::{access, credentials, failure, lost_data, observation};
+use super::{access, credentials, failure, lost_data, observation, plan};
 use crate::advice::quote_path;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -32,18 +33,18 @@ use crate::lifecycle::closed_start;
 use crate::lifecycle::deadline::UpDeadline;
 use crate::lifecycle::node_settings::SettingsRollout;
 use crate::lifecycle::options::UpOptions;
+use crate::lifecycle::plan::{ClusterPlan, revision};
 use crate::lifecycle::request::ClusterRequest;
-use crate::lifecycle::ring::resize::RingResizer;
+use crate::lifecycle::ring::resize::{ResizePlan, RingResizer};
 use crate::lifecycle::startup::ClusterStartup;
-use crate::lifecycle::up_report::{UpNodeReport, UpReport};
+use crate::lifecycle::up_report::{UpNodeReport, UpOutcome, UpReport};
 use crate::lifecycle::{certificates, first_use, partitions, save_context};
 use crate::nodes::clients::NodeClients;
-use crate::nodes::daemon;
 use crate::nodes::inventory::AnsibleInventory;
 use crate::nodes::shared_settings::{NodeSettings, with_engine};
+use crate::roll::settings::{ObservedSettings, SettingsPlan};
 use crate::session::Session;
 use crate::state::secrets;
-use crate::tools::digest::sha256;
 use crate::ui::pluralize;
 use crate::ui::progress::ProgressDisplay;
 
@@ -51,30 +52,29 @@ use crate::ui::progress::ProgressDisplay;
 const DEGRADED_TIMEOUT: Duration = Duration::from_secs(30);
 const UNCHANGED_HINT: &str = "nothing was changed";
 
-pub(super) struct HostsUpOptions<'a> {
-    pub(super) request: &'a ClusterRequest,
-    pub(super) binary: Option<&'a Path>,
-    pub(super) ansible: Option<&'a Path>,
-    pub(super) up: &'a UpOptions,
-}
-
 /// Checks the hosts, has the plan confirmed, saves the local state, and only then changes the hosts.
-pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Result<Exit, CommandError> {
+pub(crate) async fn run(
+    session: &Session,
+    request: &ClusterRequest,
+    up: &UpOptions,
+) -> Result<UpOutcome, CommandError> {
     let began = clock::monotonic_now();
-    let target = resolve(session, options.request)?;
-    check_local_inputs(session, &target)?;
+    let target = resolve(session, request)?;
+    save_context::check_writable(session, target.name().as_str())?;
+    check_specification(session, &target)?;
     let ssh = observation::ssh_client(session, &target)?;
 
     let _lock = target.dir.lock()?;
-    let provider = HostsSettings { session, ssh: &ssh, recorded: options.request.without_changes() };
-    let rollout = &SettingsRollout::new(session, &target.dir, provider, options.request.node_settings(), options.up);
+    let provider = HostsSettings { session, ssh: &ssh, recorded: request.without_changes() };
+    let rollout = &SettingsRollout::new(session, &target.dir, provider, request.node_settings(), up);
+    let reviewed = compare_with_saved_plan(session, request, up).await?;
     rollout.resume().await?;
 
     // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
-    let mut target = resolve(session, options.request)?;
+    let mut target = resolve(session, request)?;
 
-    let ansible = find_ansible(session, options.ansible).await?;
-    let ObservedHosts { change, stopped } = observe_all(session, &target, &ssh, options).await?;
+    let ansible = find_ansible(session, up.tools.ansible.as_deref()).await?;
+    let ObservedHosts { change, stopped } = observe_all(session, &target, &ssh, up.kvnode.as_deref()).await?;
     let reachable_hosts = change.absent.exclude_from(target.desired.hosts());
     let inspections = requirements::check(session, &ssh, &target.desired, &reachable_hosts).await?;
 
@@ -87,13 +87,11 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
     let resize_plan = change.preview_resize(target.state.formed).await;
     resize_plan.show_and_confirm(session, target.name().as_str())?;
 
-    if let Some(declared) = options.request.node_settings().filter(|_| !target.state.formed) {
-        target.state.settings.clone_from(declared);
-    }
-    prepare_cluster_dir(session, &mut target, options.binary)?;
+    let plan = reviewed.map_or_else(|| plan_unreviewed(session, &target, request, &resize_plan, up), Ok)?;
+    prepare_cluster_dir(session, &mut target, request, &plan, up)?;
 
     // The playbook would start the stopped nodes with the recorded settings.
-    let timeout = options.up.timeout;
+    let timeout = up.timeout;
     let deadline = UpDeadline::new(began, timeout, DEFAULT_TIMEOUT);
     let earlier_settings = with_engine(&target.state.settings, target.desired.draft().engine);
     // In a restore, no node may start before the playbook has delivered the mark for a closed ring.
@@ -108,34 +106,68 @@ pub(super) async fn run(session: &Session, options: &HostsUpOptions<'_>) -> Resu
         return Err(absent_hosts_error);
     }
 
-    let is_new_cluster = !target.state.formed;
     let AppliedChange { hosts_changed, has_failed_deletions } = run.apply(&mut target, &workspace).await?;
     let settings_changed = rollout.finish().await?;
-    let changed = hosts_changed || is_new_cluster || !resize_plan.is_empty() || settings_changed;
+    let changed = hosts_changed || !plan.is_empty() || settings_changed;
 
-    let stale = nodes_needing_restart(&ssh, &target).await;
-    let exit = print_report(session, &target, changed, &stale, began)?;
-    Ok(if has_failed_deletions { Exit::Partial } else { exit })
+    let outcome = build_report(session, &target, changed, &nodes_needing_restart(&ssh, &target).await, began);
+    Ok(if has_failed_deletions { outcome.with_exit(Exit::Partial) } else { outcome })
 }
 
-fn check_local_inputs(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
-    save_context::check_writable(session, target.name().as_str())?;
+pub(super) fn check_specification(session: &Session, target: &HostsTarget) -> Result<(), CommandError> {
     certificates::check_api_certificate(target.desired.topology())?;
     partitions::warn_for_topology(session, target.desired.topology());
     Ok(())
 }
 
+/// With `--plan`, makes the whole plan again, and refuses it if it goes beyond the saved one.
+async fn compare_with_saved_plan(
+    session: &Session,
+    request: &ClusterRequest,
+    up: &UpOptions,
+) -> Result<Option<ClusterPlan>, CommandError> {
+    if up.review.saved.is_none() {
+        return Ok(None);
+    }
+    let plan = Box::pin(plan::make(session, &resolve(session, request)?, request.node_settings(), up)).await?;
+    up.review.admit(session, plan).map(Some)
+}
+
+/// Plans without Ansible's check mode. That would take as long as the playbook, which changes only what differs.
+fn plan_unreviewed(
+    session: &Session,
+    target: &HostsTarget,
+    request: &ClusterRequest,
+    ring: &ResizePlan,
+    up: &UpOptions,
+) -> Result<ClusterPlan, CommandError> {
+    let declared = request.node_settings();
+    let recorded = |host: &Host| (host.node.name.clone(), Ok(target.state.settings.clone().into()));
+    let recorded: ObservedSettings = target.desired.hosts().iter().map(recorded).collect();
+    let settings = declared.map(|declared| SettingsPlan::between(&recorded, declared, None)).unwrap_or_default();
+    up.review.admit(session, plan::plan_without_playbook(target, declared, ring, &settings)?)
+}
+
 /// Writes the binary, the state, the secrets and any renewed certificates to the cluster's directory on this machine.
-fn prepare_cluster_dir(session: &Session, target: &mut HostsTarget, binary: Option<&Path>) -> Result<(), CommandError> {
-    // The warning reads the previous specification, which `save_state_and_secrets` overwrites.
+fn prepare_cluster_dir(
+    session: &Session,
+    target: &mut HostsTarget,
+    request: &ClusterRequest,
+    plan: &ClusterPlan,
+    up: &UpOptions,
+) -> Result<(), CommandError> {
     if target.state.formed {
+        // The warning reads the previous specification, which `save_state_and_secrets` overwrites.
         warn_if_api_certificate_toggled(session, target);
+    } else if let Some(declared) = request.node_settings() {
+        target.state.settings.clone_from(declared);
     }
 
-    store_binary(session, target, binary)?;
+    store_binary(session, target, up.kvnode.as_deref())?;
+    revision::save(&target.dir, up.review.begin(plan).as_deref())?;
     save_state_and_secrets(target)?;
     closed_start::record_and_mark(session, &target.dir)?;
-    certificates::renew_due(session, &target.dir, target.hosts.topology())?;
+    certificates::renew_as_planned(session, &target.dir, target.hosts.topology(), plan)?;
     Ok(())
 }
 
@@ -160,7 +192,7 @@ async fn observe_all(
     session: &Session,
     target: &HostsTarget,
     ssh: &Ssh,
-    options: &HostsUpOptions<'_>,
+    given_binary: Option<&Path>,
 ) -> Result<ObservedHosts, CommandError> {
     let task = session.ui.progress().task("hosts");
     task.waiting("connecting over ssh");
@@ -177,55 +209,10 @@ async fn observe_all(
     // This may mount volumes, so it comes after the check that the hosts are ours.
     lost_data::require_data(session, ssh, target, data_evidence).await?;
 
-    let binary = select_binary(session, target, options.binary)?;
+    let binary = select_binary(session, target, given_binary)?;
     observation::check_binary_compatible(&binary, managed.iter().map(|(host, facts)| (*host, facts)))?;
     let stopped = managed.iter().filter(|(_, facts)| facts.is_stopped()).map(|(host, _)| host.node.name.clone());
     Ok(ObservedHosts { change, stopped: stopped.collect() })
-}
-
-/// Finds Ansible: the given path, else the configured one, else the one in the search path.
-pub(super) async fn find_ansible(session: &Session, given: Option<&Path>) -> Result<AnsibleBinary, CommandError> {
-    let given = given.or(session.settings.ansible.as_deref());
-    let found = AnsibleBinary::find(given, &session.settings.search_path).await;
-    found.map_err(|error| failure::from_ansible(error, "nothing was changed"))
-}
-
-/// Returns the binary for the hosts: the given one, else the cluster's stored one, else the one next to kvctl.
-pub(super) fn select_binary(
-    session: &Session,
-    target: &HostsTarget,
-    given: Option<&Path>,
-) -> Result<PathBuf, CommandError> {
-    let stored = target.state.program.as_deref().map(|digest| cluster_state::stored_binary_path(&target.dir, digest));
-    match stored {
-        Some(stored) if given.is_none() && stored.exists() => Ok(stored),
-        _ => Ok(daemon::find_binary(given, &session.settings.search_path)?),
-    }
-}
-
-/// Stores the kvnode binary in the cluster's directory. Once the ring is formed, a different binary is refused.
-fn store_binary(session: &Session, target: &mut HostsTarget, given: Option<&Path>) -> Result<(), CommandError> {
-    if let Some(digest) = &target.state.program {
-        let stored = cluster_state::stored_binary_path(&target.dir, digest);
-        let is_different = given.map(sha256).transpose()?.is_some_and(|given_digest| given_digest != *digest);
-        if is_different && target.state.formed {
-            return Err(CommandError::new(Exit::Refused, "the cluster runs a different binary from the one given")
-                .hint("nothing was changed; to change it, node by node: kvctl rolling-restart --upgrade PATH"));
-        }
-        if !is_different && stored.exists() {
-            return Ok(());
-        }
-    }
-
-    // A formed cluster whose stored copy is missing may get it back, but only from an identical binary.
-    let binary = daemon::find_binary(given, &session.settings.search_path)?;
-    let digest = cluster_state::store_binary(&target.dir, &binary)?;
-    let previous_digest = target.state.program.replace(digest.clone());
-    if target.state.formed && previous_digest.is_some_and(|previous_digest| previous_digest != digest) {
-        return Err(CommandError::new(Exit::Refused, "the cluster's binary is no longer in the state directory")
-            .hint("nothing was changed; name the same one: kvctl cluster up --kvnode PATH"));
-    }
-    Ok(())
 }
 
 fn save_state_and_secrets(target: &HostsTarget) -> Result<(), CommandError> {
@@ -461,13 +448,7 @@ async fn nodes_needing_restart(ssh: &Ssh, target: &HostsTarget) -> Vec<String> {
     stale.map(|observed| observed.host.node.name.to_string()).collect()
 }
 
-fn print_report(
-    session: &Session,
-    target: &HostsTarget,
-    changed: bool,
-    stale: &[String],
-    began: Instant,
-) -> Result<Exit, CommandError> {
+fn build_report(session: &Session, target: &HostsTarget, changed: bool, stale: &[String], began: Instant) -> UpOutcome {
     let context = target.context();
     if let Some(digest) = target.state.program.as_deref().filter(|_| !stale.is_empty()) {
         // A plain roll would keep the running binary.
@@ -476,14 +457,9 @@ fn print_report(
         let command = format!("kvctl rolling-restart{nodes} --upgrade {binary}");
         session.ui.note(format!("{} still run the old binary; to switch: {command}", stale.join(", ")));
     }
-    if session.is_machine_readable() {
-        let local_pid = None;
-        let nodes = target.hosts.topology().nodes().iter().map(|node| UpNodeReport::new(node, local_pid)).collect();
-        session.ui.json(&UpReport::new(context, changed, began, nodes))?;
-        return Ok(Exit::Ok);
-    }
-    session.ui.outcome(render_report(target, changed))?;
-    Ok(Exit::Ok)
+    let local_pid = None;
+    let nodes = target.hosts.topology().nodes().iter().map(|node| UpNodeReport::new(node, local_pid)).collect();
+    UpOutcome::new(&UpReport::new(context, changed, began, nodes), render_report(target, changed))
 }
 
 fn render_report(target: &HostsTarget, changed: bool) -> String {

@@ -8,22 +8,29 @@ use certificates::lifetime::CertificateFacts;
 use infra::topology::Topology;
 
 use super::health::certificates::warn_of_conditions;
+use super::plan::{ClusterPlan, Subject};
 use crate::error::CommandError;
 use crate::session::Session;
 use crate::state::certificate_plan::CertificatePlan;
 use crate::state::{ClusterDir, renewal, secrets};
 use crate::user_file;
 
-/// Says in a plan that `up` would renew the certificates.
-pub(crate) fn note_due(session: &Session, dir: &ClusterDir, plan: CertificatePlan<'_>) {
-    if let Some(due) = renewal::find_due(dir, plan, secrets::now_seconds()) {
-        session.ui.note(format!("up would renew the certificates of {}, without a restart", due.owners().join(", ")));
+/// Adds the renewal of the certificates to `plan`, if they are due.
+pub(crate) fn plan_renewal(plan: &mut ClusterPlan, dir: &ClusterDir, certificates: CertificatePlan<'_>) {
+    if let Some(due) = renewal::find_due(dir, certificates, secrets::now_seconds()) {
+        plan.add_renewal(&due.owners());
     }
 }
 
-/// Renews the certificates if they are due, and returns whether it did.
-pub(crate) fn renew_due(session: &Session, dir: &ClusterDir, topology: &Topology) -> Result<bool, CommandError> {
+/// Renews the certificates if `plan` says so, and returns whether it did.
+pub(crate) fn renew_as_planned(
+    session: &Session,
+    dir: &ClusterDir,
+    topology: &Topology,
+    plan: &ClusterPlan,
+) -> Result<bool, CommandError> {
     let due = renewal::find_due(dir, CertificatePlan::of_topology(topology), secrets::now_seconds());
+    let due = due.filter(|_| plan.has(Subject::Certificate));
     if let Some(due) = &due {
         secrets::renew_planned(dir, due)?;
         session.ui.note(format!("renewed the certificates of {}", due.owners().join(", ")));

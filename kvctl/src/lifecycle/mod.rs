@@ -1,6 +1,6 @@
 //! What the providers share in the life of a cluster: options, steps and reports.
 //!
-//! `request`, `spec_file`, `layout` and `options` are a command's input. `startup` brings started nodes into service,
+//! `request`, `spec_file`, `layout` and `options` are a command's input, and `plan` is what `up` changes. `startup` brings started nodes into service,
 //! and `save_context` records how to reach them. `up_report`, `down_report` and `listing` are the commands' results.
 //! `certificates` renews those that are due, and `partitions` warns if there are too few. `lost_data` keeps an empty
 //! store from replacing a lost one. `deadline` limits the waits.
@@ -22,6 +22,7 @@ pub(crate) mod lost_data;
 pub(crate) mod node_settings;
 pub(crate) mod options;
 pub(crate) mod partitions;
+pub(crate) mod plan;
 pub(crate) mod request;
 pub(crate) mod ring;
 pub(crate) mod roll_setup;

@@ -13,6 +13,7 @@ use certificates::write_private;
 use infra::topology::NodeName;
 
 use super::options::UpOptions;
+use super::plan::{Action, Change, ClusterPlan, SETTINGS_RESTART, Subject};
 use super::unfinished::{Admission, Operation, Unfinished, admit};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -84,6 +85,17 @@ pub(crate) fn warn_of_ignored_settings(session: &Session, config: &Path, is_over
     ));
 }
 
+/// Whether `up` must first finish the node on which an earlier roll of the `declared` settings was interrupted.
+pub(crate) fn is_interrupted(dir: &ClusterDir, declared: Option<&NodeSettings>) -> bool {
+    declared.is_some() && matches!(admit(Operation::ResumeSettings, &Unfinished::load(dir)), Ok(Admission::Resume(_)))
+}
+
+pub(crate) fn plan_resumption(plan: &mut ClusterPlan, dir: &ClusterDir, declared: Option<&NodeSettings>) {
+    if is_interrupted(dir, declared) {
+        plan.add(Change::new(Subject::Setting, Action::Finish, "the interrupted restart"));
+    }
+}
+
 /// A provider's part in rolling out settings. `up` holds the directory's lock meanwhile.
 pub(crate) trait SettingsProvider {
     async fn observe(&self) -> Result<ObservedSettings, CommandError>;
@@ -145,8 +157,8 @@ impl<'a, P: SettingsProvider> SettingsRollout<'a, P> {
         let Some(declared) = self.declared else { return Ok(false) };
         self.finish_interrupted().await?;
 
-        let change = self.save(declared)?;
         let plan = self.plan(declared).await?;
+        let change = self.save(declared)?;
         if plan.restart.is_empty() {
             for (node, why) in &plan.unread {
                 self.session
@@ -203,8 +215,14 @@ impl<'a, P: SettingsProvider> SettingsRollout<'a, P> {
         Ok(RollChange { config: Some(save_declared(&self.dir, declared)?), ..RollChange::default() })
     }
 
+    /// Compares the nodes again, because some may not have run when `up` made its plan.
     async fn plan(&self, declared: &NodeSettings) -> Result<SettingsPlan, CommandError> {
-        Ok(SettingsPlan::between(&Box::pin(self.provider.observe()).await?, declared, self.assumed.as_ref()))
+        let settings =
+            SettingsPlan::between(&Box::pin(self.provider.observe()).await?, declared, self.assumed.as_ref());
+        let mut changes = Change::of_settings(&settings);
+        changes.extend(settings.restart.iter().map(|node| Change::of_restart(node, SETTINGS_RESTART)));
+        self.up.review.require_permitted(&changes)?;
+        Ok(settings)
     }
 
     async fn roll(&self, options: RollOptions) -> Result<(), CommandError> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use infra::plan::ReplacementRequest;
 use infra::topology::NodeName;
 
+use super::plan::PlanReview;
 use crate::context::AwsEngine;
 use crate::context::{ClusterContext, Contexts};
 use crate::session::Session;
@@ -22,29 +23,15 @@ pub(crate) struct ToolOptions {
     pub(crate) ansible: Option<PathBuf>,
 }
 
-/// Options of `cluster plan`.
-#[derive(Debug)]
-pub(crate) struct PlanOptions {
-    pub(crate) tools: ToolOptions,
-    /// AWS only: skip the preflight check.
-    pub(crate) skip_preflight: bool,
-    /// AWS only: where to save the plan.
-    pub(crate) out: Option<PathBuf>,
-}
-
-impl PlanOptions {
-    pub(crate) fn as_dry_run(&self) -> UpOptions {
-        UpOptions {
-            tools: self.tools.clone(),
-            dry_run: true,
-            skip_preflight: self.skip_preflight,
-            ..UpOptions::default()
-        }
+impl ToolOptions {
+    /// Returns those of `kvctl terraform`.
+    pub(crate) const fn of_terraform(terraform: Option<PathBuf>) -> Self {
+        Self { engine: Some(AwsEngine::Terraform), terraform, ansible: None }
     }
 }
 
-/// Options of `cluster up`.
-#[derive(Debug, Default)]
+/// Options of `cluster up`, and of `cluster plan`, which is its dry run.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct UpOptions {
     pub(crate) tools: ToolOptions,
     /// The daemon's binary, if one was named.
@@ -52,8 +39,11 @@ pub(crate) struct UpOptions {
     pub(crate) dry_run: bool,
     /// Leave the current context selected.
     pub(crate) keep_context: bool,
-    /// AWS only: a saved plan to apply.
-    pub(crate) plan: Option<PathBuf>,
+    /// Where a dry run saves its plan.
+    pub(crate) out: Option<PathBuf>,
+    pub(crate) review: PlanReview,
+    /// Revoke the tokens that the file does not declare.
+    pub(crate) prune_tokens: bool,
     /// AWS only: instances and volumes to replace.
     pub(crate) replacements: ReplacementRequest,
     /// AWS only: make only the repairs that need no person.
@@ -68,6 +58,13 @@ pub(crate) struct UpOptions {
     pub(crate) start_empty: bool,
     /// Each provider has its own default.
     pub(crate) timeout: Option<Duration>,
+}
+
+impl UpOptions {
+    /// Whether the plan is saved, or compared with a saved one.
+    pub(crate) const fn is_reviewed(&self) -> bool {
+        self.out.is_some() || self.review.saved.is_some()
+    }
 }
 
 /// Options of `cluster down`.
@@ -113,17 +110,14 @@ pub(crate) struct TerraformOptions {
 }
 
 impl TerraformOptions {
-    /// Returns the options of `cluster up --engine terraform`.
-    pub(crate) fn as_up(&self) -> UpOptions {
-        let tools =
-            ToolOptions { engine: Some(AwsEngine::Terraform), terraform: self.terraform.clone(), ansible: None };
-        UpOptions { tools, ..UpOptions::default() }
+    pub(crate) fn tools(&self) -> ToolOptions {
+        ToolOptions::of_terraform(self.terraform.clone())
     }
 
     /// Returns the options of `cluster down --engine terraform`. The caller overrides those that its flags set.
     pub(crate) fn as_down(&self) -> DownOptions {
         DownOptions {
-            tools: self.as_up().tools,
+            tools: self.tools(),
             delete_data: false,
             dry_run: false,
             skip_unreachable: false,
@@ -133,37 +127,13 @@ impl TerraformOptions {
     }
 }
 
-/// One subcommand of `kvctl terraform`.
+/// One subcommand of `kvctl terraform`, other than `plan` and `apply`.
 #[derive(Debug, Clone)]
 pub(crate) enum TerraformStep {
-    Variables {
-        kvnode: Option<PathBuf>,
-        out: Option<PathBuf>,
-    },
-    Bootstrap {
-        dry_run: bool,
-    },
-    Plan {
-        kvnode: Option<PathBuf>,
-        out: Option<PathBuf>,
-        skip_preflight: bool,
-    },
-    Apply {
-        kvnode: Option<PathBuf>,
-        plan: Option<PathBuf>,
-        accept_outage: bool,
-        accept_risk: bool,
-        skip_preflight: bool,
-        timeout: Duration,
-    },
-    Destroy {
-        delete_data: bool,
-        dry_run: bool,
-        timeout: Duration,
-    },
-    Unlock {
-        id: String,
-    },
+    Variables { kvnode: Option<PathBuf>, out: Option<PathBuf> },
+    Bootstrap { dry_run: bool },
+    Destroy { delete_data: bool, dry_run: bool, timeout: Duration },
+    Unlock { id: String },
 }
 
 /// The part of the API that a command calls. In AWS it decides whether tunnels are needed, and how many.

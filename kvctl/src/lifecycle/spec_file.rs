@@ -120,6 +120,11 @@ impl SpecFile {
         warnings
     }
 
+    /// Parses the specification in the saved plan at `path`, which no command could take as its `-f`.
+    pub(crate) fn of_saved_plan(path: &Path, text: String) -> Result<Self, CommandError> {
+        Ok(Self { is_stream: true, ..Self::parse(path, text)? })
+    }
+
     /// Checks the settings for a command that rolls them out, and returns its warnings.
     ///
     /// # Errors

@@ -8,33 +8,22 @@ use infra::topology::TopologyNode;
 
 use super::target::LocalTarget;
 use crate::context::ClusterContext;
-use crate::error::CommandError;
-use crate::exit_code::Exit;
-use crate::lifecycle::up_report::{UpNodeReport, UpReport};
+use crate::lifecycle::up_report::{UpNodeReport, UpOutcome, UpReport};
 use crate::lifecycle::{first_use, save_context};
 use crate::nodes::process::ProcessRecord;
-use crate::session::Session;
 use crate::ui::pluralize;
 
 fn node_pid(target: &LocalTarget, node: &TopologyNode) -> Option<u32> {
     ProcessRecord::load(&target.dir.process_file(&node.name)).ok().flatten().map(|record| record.pid)
 }
 
-pub(super) fn print_up_report(
-    session: &Session,
-    target: &LocalTarget,
-    changed: bool,
-    began: Instant,
-) -> Result<Exit, CommandError> {
+pub(super) fn build(target: &LocalTarget, changed: bool, began: Instant) -> UpOutcome {
     let context = save_context::local_context(&target.dir, &target.topology);
-    if session.is_machine_readable() {
-        let nodes = target.topology.nodes().iter().map(|node| UpNodeReport::new(node, node_pid(target, node)));
-        session.ui.json(&UpReport::new(context, changed, began, nodes.collect()))?;
-    } else {
-        let first_node = target.topology.nodes().first().map(|node| (node.name.to_string(), node_pid(target, node)));
-        session.ui.outcome(render_report(target, &context, first_node, changed))?;
-    }
-    Ok(Exit::Ok)
+    let first_node = target.topology.nodes().first().map(|node| (node.name.to_string(), node_pid(target, node)));
+    let text = render_report(target, &context, first_node, changed);
+
+    let nodes = target.topology.nodes().iter().map(|node| UpNodeReport::new(node, node_pid(target, node)));
+    UpOutcome::new(&UpReport::new(context, changed, began, nodes.collect()), text)
 }
 
 /// Renders the summary and the suggested commands. `first_node` is the name and pid of the node to suggest killing.

@@ -18,6 +18,7 @@ use nix::sys::signal::Signal;
 use super::control::launch;
 use super::control::ports;
 use super::disruptions::LocalSettings;
+use super::plan::LocalSteps;
 use super::target::{self, LocalTarget};
 use super::{data, down, lost_data, plan, report};
 use crate::error::CommandError;
@@ -26,12 +27,13 @@ use crate::lifecycle::closed_start;
 use crate::lifecycle::deadline::UpDeadline;
 use crate::lifecycle::node_settings::{self, SettingsRollout};
 use crate::lifecycle::options::UpOptions;
+use crate::lifecycle::plan::{ClusterPlan, Subject, revision};
 use crate::lifecycle::request::ClusterRequest;
 use crate::lifecycle::ring::resize::RingResizer;
 use crate::lifecycle::startup::ClusterStartup;
 use crate::lifecycle::unfinished::Unfinished;
-use crate::lifecycle::up_report::seconds_since;
-use crate::lifecycle::{certificates, partitions, save_context};
+use crate::lifecycle::up_report::{UpOutcome, seconds_since};
+use crate::lifecycle::{certificates, save_context};
 use crate::nodes::clients::{NodeClients, configured_endpoint};
 use crate::nodes::credentials::{ExpectedCredentials, fetch_metrics};
 use crate::nodes::daemon;
@@ -42,7 +44,7 @@ use crate::roll::artifacts;
 use crate::roll::releases;
 use crate::roll::runner::journal_file;
 use crate::session::Session;
-use crate::state::{ClusterLock, LocalClusterState, check_private, secrets};
+use crate::state::{ClusterLock, LocalClusterState, secrets};
 use crate::ui::progress::{ProgressDisplay, ProgressTask};
 
 /// The time that a restarting or leaving node gets to exit.
@@ -54,61 +56,81 @@ const TIMEOUT_PER_RESTART: Duration = Duration::from_secs(30);
 /// How often the process of an awaited node is checked.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Plans the processes and the ring under the cluster lock, and applies the plans if they change anything.
-pub(crate) async fn run(session: &Session, request: &ClusterRequest, up: &UpOptions) -> Result<Exit, CommandError> {
+/// Plans under the cluster's lock, and takes the steps of that plan.
+pub(crate) async fn run(
+    session: &Session,
+    request: &ClusterRequest,
+    up: &UpOptions,
+) -> Result<UpOutcome, CommandError> {
     let began = clock::monotonic_now();
-    let mut target = target::resolve(session, request)?;
-    partitions::warn_for_topology(session, &target.desired);
-    check_api_certificate_and_key(&target)?;
-    if up.dry_run {
-        return plan::preview(session, &target).await;
+    let dir = plan::resolve_and_check(session, request)?.dir;
+    save_context::check_writable(session, dir.cluster().as_str())?;
+    let lock = dir.prepare()?;
+    let rollout = &SettingsRollout::new(session, &dir, LocalSettings { session, request }, request.node_settings(), up);
+
+    let (mut target, mut steps, mut plan) = make_plan(session, request, up).await?;
+    let has_changes = !plan.is_empty();
+    // A node that is drained or has an expired certificate looks hung, so the processes are planned again afterwards.
+    let needs_preparation = plan.has(Subject::Certificate) || node_settings::is_interrupted(&dir, rollout.declared);
+    if needs_preparation {
+        revision::save(&dir, up.review.begin(&plan).as_deref())?;
+        rollout.resume().await?;
+    }
+    renew_certificates(session, &target, &plan).await?;
+    if needs_preparation {
+        (target, steps, plan) = make_plan(session, request, up).await?;
     }
 
-    save_context::check_writable(session, target.dir.cluster().as_str())?;
-    let lock = target.dir.prepare()?;
-    let provider = LocalSettings { session, request };
-    let rollout = &SettingsRollout::new(session, &target.dir, provider, request.node_settings(), up);
-    rollout.resume().await?;
-
-    // Resolve again, because another kvctl may have changed the saved state before the lock was taken.
-    target = target::resolve(session, request)?;
-    if let Some(lost) = lost_data::find(&target.dir, target.saved.as_ref(), &target.topology).await? {
-        lost.require_consent(session)?;
-    }
-
-    let certificates_changed = renew_certificates(session, &target).await?;
-    let process_plan = plan::make_plan(&target).await;
-    refuse_blocked(&process_plan)?;
-    let resize_plan = target.preview_resize().await;
-    let name = target.dir.cluster().to_string();
-    resize_plan.show_and_confirm(session, &name)?;
-
-    let has_work = !process_plan.is_empty() || !resize_plan.is_empty();
-    if has_work {
-        // A node that starts now may get today's kvnode, which must not join much older ones. Unusable credentials are
-        // left to `apply`, which names the remedy.
-        if target.saved.as_ref().is_some_and(|saved| saved.formed)
-            && let Ok(clients) = NodeClients::new(&target.dir, &target.topology)
-        {
-            releases::refuse_old_members(&clients.members().await)?;
-        }
+    refuse_blocked(&steps.processes)?;
+    steps.resize.show_and_confirm(session, dir.cluster().as_str())?;
+    if steps.is_empty() {
+        revision::save(&dir, up.review.begin(&plan).as_deref())?;
+        save_specification(&target, &plan)?;
+    } else {
+        refuse_old_members(&target).await?;
         let binary = find_binary(session, &target, request, up)?;
-        refuse_taken_ports(&plan::port_conflicts(&target, &process_plan), &target, request, up)?;
+        refuse_taken_ports(&plan::port_conflicts(&target, &steps.processes), &target, request, up)?;
 
-        let deadline = UpDeadline::new(began, up.timeout, default_timeout(&process_plan));
-        let run = LocalUpRun { session, target: &target, rollout, progress: session.ui.progress(), deadline };
-        run.apply(&process_plan, &binary, up.kvnode.as_ref(), &lock).await?;
+        let deadline = UpDeadline::new(began, up.timeout, default_timeout(&steps.processes));
+        let progress = session.ui.progress();
+        let run =
+            LocalUpRun { session, target: &target, rollout, progress, deadline, revision: up.review.begin(&plan) };
+        run.apply(&steps.processes, &binary, up.kvnode.as_ref(), &lock).await?;
         // The leaving nodes are gone now, so the context and the report must not list them.
         target.topology = target.desired.clone();
-    } else {
-        save_settings_without_restart(&target)?;
     }
-    save_context::save(session, &name, save_context::local_context(&target.dir, &target.topology))?;
+    save_context::save(session, dir.cluster().as_str(), save_context::local_context(&dir, &target.topology))?;
 
     // The plan's own restarts have no canary, so the settings come last.
     let settings_changed = rollout.finish().await?;
     warn_of_unused_binary(session, &target, up.kvnode.as_deref());
-    report::print_up_report(session, &target, has_work || certificates_changed || settings_changed, began)
+    Ok(report::build(&target, has_changes || settings_changed, began))
+}
+
+/// Loads the cluster again, because another kvctl may have changed it before the lock was taken, and plans.
+async fn make_plan(
+    session: &Session,
+    request: &ClusterRequest,
+    up: &UpOptions,
+) -> Result<(LocalTarget, LocalSteps, ClusterPlan), CommandError> {
+    let target = target::resolve(session, request)?;
+    if let Some(lost) = lost_data::find(&target.dir, target.saved.as_ref(), &target.topology).await? {
+        lost.require_consent(session)?;
+    }
+    let steps = LocalSteps::observe(&target).await;
+    let plan = up.review.admit(session, steps.to_plan(session, &target, up)?)?;
+    Ok((target, steps, plan))
+}
+
+/// A node that starts now may get today's kvnode, which must not join much older ones. Unusable credentials are left to
+/// [`LocalUpRun::apply`], which names the remedy.
+async fn refuse_old_members(target: &LocalTarget) -> Result<(), CommandError> {
+    if target.saved.as_ref().is_some_and(|saved| saved.formed)
+        && let Ok(clients) = NodeClients::new(&target.dir, &target.topology)
+    {
+        releases::refuse_old_members(&clients.members().await)?;
+    }
+    Ok(())
 }
 
 /// Warns of nodes that do not run the binary of `--kvnode`, which only a start gives them.
@@ -129,41 +151,27 @@ fn warn_of_unused_binary(session: &Session, target: &LocalTarget, given: Option<
     }
 }
 
-fn check_api_certificate_and_key(target: &LocalTarget) -> Result<(), CommandError> {
-    certificates::check_api_certificate(&target.desired)?;
-    if let Some(api) = &target.desired.draft().api_certificate {
-        // The nodes read this file in place, and refuse to start if others can read it.
-        check_private(Path::new(&api.key_file), 0o600)?;
-    }
-    Ok(())
-}
-
 fn default_timeout(process_plan: &ProcessPlan) -> Duration {
     let restarts =
         process_plan.steps.iter().filter(|step| matches!(step.action, ProcessAction::Restart { .. })).count();
     DEFAULT_TIMEOUT + TIMEOUT_PER_RESTART * u32::try_from(restarts).unwrap_or(u32::MAX)
 }
 
-/// Saves a different storage engine or certificate lifetime. Neither affects a running node.
-fn save_settings_without_restart(target: &LocalTarget) -> Result<(), CommandError> {
-    let Some(mut saved) = target.saved.clone() else { return Ok(()) };
-    let desired = target.desired.draft();
-    if saved.draft.engine != desired.engine || saved.draft.certificate_days != desired.certificate_days {
-        // `reshape` replaces the whole saved specification, which includes these two settings.
-        saved.reshape(target.topology.draft(), desired);
-        target.dir.save(&saved)?;
-    }
-    Ok(())
+/// Saves keys that affect no running node, such as the storage engine or the certificates' lifetime.
+fn save_specification(target: &LocalTarget, plan: &ClusterPlan) -> Result<(), CommandError> {
+    let Some(mut saved) = target.saved.clone().filter(|_| plan.has(Subject::Specification)) else { return Ok(()) };
+    saved.reshape(target.desired.draft(), target.desired.draft());
+    Ok(target.dir.save(&saved)?)
 }
 
-/// Renews the certificates that are due, has the running nodes reload them, and returns whether any were due. It must
-/// run before the nodes are observed, because a node with an expired certificate looks hung.
+/// Renews the certificates if `plan` says so, and has the running nodes reload them.
 async fn renew_certificates(
     session: &Session,
     LocalTarget { dir, topology, .. }: &LocalTarget,
-) -> Result<bool, CommandError> {
-    if !certificates::renew_due(session, dir, topology)? {
-        return Ok(false);
+    plan: &ClusterPlan,
+) -> Result<(), CommandError> {
+    if !certificates::renew_as_planned(session, dir, topology, plan)? {
+        return Ok(());
     }
     let running = launch::reload(dir, topology);
     let clients = NodeClients::new(dir, topology)?;
@@ -171,7 +179,7 @@ async fn renew_certificates(
     // A node that does not confirm the reload is not an error here: the plan that is made next deals with it.
     let fetch = async || Ok::<_, CommandError>(fetch_metrics(clients.all()).await);
     let _unconfirmed = expected.wait(fetch).await?;
-    Ok(true)
+    Ok(())
 }
 
 fn refuse_blocked(process_plan: &ProcessPlan) -> Result<(), CommandError> {
@@ -233,6 +241,8 @@ struct LocalUpRun<'a> {
     rollout: &'a SettingsRollout<'a, LocalSettings<'a>>,
     progress: ProgressDisplay,
     deadline: UpDeadline,
+    /// The revision to record before the first change.
+    revision: Option<String>,
 }
 
 /// The binary and saved settings with which nodes are started.
@@ -325,7 +335,11 @@ impl LocalUpRun<'_> {
         }
 
         self.add_new_nodes_to_roll()?;
-        // Save first, so that a non-empty cluster directory always has a cluster.json.
+        // The revision precedes the layout, except that a non-empty cluster directory must have a cluster.json.
+        if previous_state.is_none() {
+            dir.save(&saved)?;
+        }
+        revision::save(dir, self.revision.as_deref())?;
         dir.save(&saved)?;
         if let Some(declared) = self.target.declared.as_ref().filter(|_| !saved.formed) {
             let stored = artifacts::store_config(dir, &node_settings::save_declared(dir, declared)?);

@@ -82,6 +82,9 @@ impl<'a> MetricsLine<'a> {
     }
 }
 
+/// The release that each node runs; `None` if it does not say.
+pub(crate) type NodeReleases = std::collections::BTreeMap<infra::topology::NodeName, Option<String>>;
+
 /// Returns the node's release.
 pub(crate) fn parse_release(text: &str) -> Option<&str> {
     text.lines().find_map(|line| line.strip_prefix("kvnode_build_info{version=\"")?.split('"').next())

@@ -135,6 +135,12 @@ fn check_releases<'a>(running: impl IntoIterator<Item = (&'a str, &'a str)>, tar
     Ok(())
 }
 
+/// Whether `version` precedes `other`. One that cannot be parsed precedes none.
+pub(crate) fn is_older(version: &str, other: &str) -> bool {
+    let numbers = |version: &str| version.split('.').map(|number| number.parse().ok()).collect::<Option<Vec<u32>>>();
+    numbers(version).zip(numbers(other)).is_some_and(|(version, other)| version < other)
+}
+
 /// Returns the release that `--version` prints, or else the one that is marked in the file.
 pub(crate) async fn release_of(binary: &Path) -> Option<String> {
     let mut command = Command::new(binary);

@@ -31,7 +31,7 @@ impl From<NodeSettings> for LoadedSettings {
 /// The changes that new settings make. The default changes nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct SettingsPlan {
-    changes: Vec<SettingChange>,
+    pub(crate) changes: Vec<SettingChange>,
     /// The nodes that do not certainly run the new settings.
     pub(crate) restart: Vec<NodeName>,
     /// The reason for each node whose settings could not be read.
@@ -40,11 +40,11 @@ pub(crate) struct SettingsPlan {
 
 /// One setting's change from one value. `None` stands for kvnode's default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct SettingChange {
-    name: String,
-    old: Option<String>,
-    new: Option<String>,
-    nodes: Vec<NodeName>,
+pub(crate) struct SettingChange {
+    pub(crate) name: String,
+    pub(crate) old: Option<String>,
+    pub(crate) new: Option<String>,
+    pub(crate) nodes: Vec<NodeName>,
 }
 
 impl SettingsPlan {

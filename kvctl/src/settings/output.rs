@@ -4,7 +4,7 @@
 
 use clap::ValueEnum;
 
-/// The values of `--output`. Only `verify` supports the last three.
+/// The values of `--output`. Only `verify` supports the last three, and `plan` the last one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum OutputFormat {
     /// Human-readable text.
@@ -44,7 +44,7 @@ impl OutputFormat {
         }
     }
 
-    /// Whether only `verify` supports this format.
+    /// Whether most commands lack this format.
     #[must_use]
     pub(crate) const fn is_of_reports(self) -> bool {
         matches!(self, Self::Sarif | Self::Junit | Self::Markdown)

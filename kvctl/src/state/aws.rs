@@ -44,6 +44,12 @@ pub(crate) struct DaemonRecord {
     pub(crate) volumes: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "RepairRecord::is_empty")]
     pub(crate) repairs: RepairRecord,
+    /// Identifies the last change that `up` has applied or begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) revision: Option<String>,
+    /// For each node, the digest of the script that has installed its scheduled jobs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) jobs: BTreeMap<NodeName, String>,
     /// The fields of a later release, which another operator may use.
     #[serde(flatten)]
     pub(crate) unknown: serde_json::Map<String, serde_json::Value>,
@@ -80,7 +86,7 @@ pub(crate) struct RepairRecord {
 }
 
 impl RepairRecord {
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }

@@ -34,6 +34,14 @@ pub(crate) fn find_due<'a>(dir: &ClusterDir, mut plan: CertificatePlan<'a>, now:
     is_any_due.then_some(plan)
 }
 
+/// Returns the time after which the first certificate of `plan` is due, in seconds since 1970.
+#[cfg(feature = "aws")]
+pub(crate) fn first_due_after(dir: &ClusterDir, plan: &CertificatePlan<'_>) -> Option<i64> {
+    let nodes = plan.nodes.iter().map(|planned| secrets::node_files(dir, planned.node));
+    let files = nodes.chain(plan.balancer.map(|_| secrets::balancer_files(dir)));
+    files.filter_map(|files| Some(secrets::read_certificate(&files.certificate)?.due_after())).min()
+}
+
 /// Whether to replace a certificate with one that expires at `renewed_expiry`. Times are seconds since 1970. A missing
 /// or unreadable certificate has no expiry to check, and does not trigger a renewal.
 fn needs_renewal(files: &CertificatePaths, plan: &CertificatePlan<'_>, renewed_expiry: i64, now: i64) -> bool {

@@ -13,7 +13,7 @@ use certificates::lifetime::{CertificateFacts, staggered_validity};
 use certificates::{CertificateAuthority, DEFAULT_CA_VALIDITY, NodeCertificateRequest, write_private};
 use infra::network::Network;
 use infra::topology::{NodeName, Topology};
-use kvnode_api::tokens::{self, Entry, KVCTL_TOKEN, ParseError, Role, Token, Tokens};
+use kvnode_api::tokens::{self, Entry, KVCTL_TOKEN, ParseError, Role, Token, TokenHash, TokenListDocument, Tokens};
 use kvnode_runtime::clock;
 use rand::TryRng;
 use rand::rngs::SysRng;
@@ -320,6 +320,13 @@ pub(crate) fn read_token_file(dir: &ClusterDir) -> Result<Tokens, Error> {
     let path = dir.tokens_file();
     let text = read_text(&path)?.ok_or_else(|| Error::Lost { path: path.clone() })?;
     Tokens::parse(&text).map_err(|source| Error::Tokens { path, source })
+}
+
+/// Lists the tokens as a node with this directory's file would, when it is asked with the directory's admin token.
+pub(crate) fn list_tokens(dir: &ClusterDir) -> Result<TokenListDocument, Error> {
+    let file = read_token_file(dir)?;
+    let caller = admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
+    Ok(TokenListDocument { tokens: file.accepted(), caller, registry: file.registry().clone(), ..Default::default() })
 }
 
 /// Returns the lines of the token file.

@@ -89,7 +89,7 @@ fn check(bed: &AwsTestBed, fault: &FaultCase) {
     if fault.during == FaultPhase::Up {
         let quiet = bed.kvctl_with(UP, Vec::new(), 0);
         quiet.exits(0);
-        assert_eq!(bed.proxy.changes_besides_jobs(), [""; 0], "it did not come to rest: {quiet}");
+        assert_eq!(bed.proxy.changing_actions(), [""; 0], "it did not come to rest: {quiet}");
     }
 }
 

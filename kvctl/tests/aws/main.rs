@@ -30,6 +30,8 @@ mod load;
 mod maintenance;
 mod network;
 mod operator;
+#[path = "../it/plan_rule.rs"]
+mod plan_rule;
 #[path = "../it/printed_commands.rs"]
 mod printed_commands;
 mod proxy;

@@ -84,7 +84,7 @@ fn second_up_is_a_no_op() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);
     let run = bed.kvctl_with(UP, Vec::new(), 0);
-    assert_eq!(bed.proxy.changes_besides_jobs(), [""; 0], "{}", run.exits(0));
+    assert_eq!(bed.proxy.changing_actions(), [""; 0], "{}", run.exits(0));
 
     // Without jobs, not even the lock is taken.
     bed.kvctl(DOWN).exits(0);
@@ -166,8 +166,7 @@ fn saved_plan_ignores_unrelated_changes_and_applies_once() {
     bed.client().ec2("CreateVpc", &[("CidrBlock", "10.77.0.0/16")]).xml();
     bed.kvctl("cluster up --provider aws --yes --plan plan.json").exits(0);
     let run = bed.kvctl_with("cluster up --provider aws --yes --plan plan.json", Vec::new(), 0);
-    run.exits(13);
-    assert!(run.stderr.contains("plan"), "{run}");
+    run.exits(0);
     assert_eq!(bed.proxy.changes().len(), 0, "{run}");
 }
 

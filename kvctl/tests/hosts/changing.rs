@@ -8,11 +8,12 @@ use crate::operator::HostsOperator;
 /// Enough clients to detect an outage without overloading the machines.
 const CLIENTS: usize = 8;
 
-/// Runs `up` with exactly these nodes, and asserts that they are the ones holding partitions.
+/// Applies a saved plan with exactly these nodes, and asserts that they are the ones holding partitions.
 #[track_caller]
 fn resize_to(operator: &HostsOperator<'_>, names: &[&str]) -> Value {
     operator.write_spec("next.yaml", names);
-    let document = operator.json("cluster up -f next.yaml");
+    operator.run("cluster plan -f next.yaml --out next.plan").exits(10);
+    let document = operator.json("cluster up --plan next.plan");
     assert_eq!(document["changed"], true, "{document}");
     let ring = operator.json("ring show")["ring"].take();
     let nodes = ring["nodes"].as_array().expect("nodes").iter();

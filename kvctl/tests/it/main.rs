@@ -14,6 +14,7 @@ mod failures;
 mod foreign_input;
 mod grammar;
 mod hosts;
+mod plan_rule;
 mod printed_commands;
 mod readme;
 mod security_groups;

@@ -321,7 +321,7 @@ fn policy_may_name_groups_of_other_stacks_unless_strict() {
 
 #[test]
 fn github_action_works_against_a_mock_of_the_api() {
-    let tests = crate::documents::repository_root().join(".github/actions/verify-security-groups/test_verify.py");
+    let tests = crate::documents::repository_root().join(".github/actions/test_actions.py");
     let mut python = std::process::Command::new("python3");
     let Ok(output) = python.arg("-B").arg(tests).env("KVCTL", env!("CARGO_BIN_EXE_kvctl")).output() else {
         return testkit::skip("the GitHub action's tests: python3 is missing");

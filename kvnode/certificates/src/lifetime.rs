@@ -88,7 +88,13 @@ impl CertificateFacts {
     /// Whether the certificate is close enough to its expiry to be renewed.
     #[must_use]
     pub fn is_due(&self, now: i64) -> bool {
-        self.not_after - now < ((self.not_after - self.not_before) / 3).clamp(MIN_RENEWAL_WINDOW, MAX_RENEWAL_WINDOW)
+        self.due_after() < now
+    }
+
+    /// Returns the time after which it is due for renewal, in seconds since 1970.
+    #[must_use]
+    pub fn due_after(&self) -> i64 {
+        self.not_after - ((self.not_after - self.not_before) / 3).clamp(MIN_RENEWAL_WINDOW, MAX_RENEWAL_WINDOW)
     }
 }
 

@@ -76,7 +76,7 @@ fn read_roles(scope: &PolicyScope<'_>) -> Statement {
 
 fn read_objects(scope: &PolicyScope<'_>) -> Statement {
     // A reader gets only the binaries in the artifact bucket, because the bucket may also hold backups.
-    let objects = [("artifacts", "kvnode/*"), ("state", "state.json")];
+    let objects = [("artifacts", "kvnode/*"), ("state", "state.json*")];
     Statement::new(
         "ReadBinariesAndClusterRecord",
         objects.map(|(bucket, key)| format!("{}/{key}", scope.bucket(bucket))),

@@ -5,7 +5,7 @@ pub(crate) mod cloud_model;
 mod mutate;
 mod properties;
 mod render;
-mod saved;
+mod staleness;
 mod used_account;
 
 use crate::desired::{DesiredInputs, resources};

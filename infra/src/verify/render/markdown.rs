@@ -77,7 +77,8 @@ pub(super) fn break_links(text: &str) -> String {
 }
 
 /// Escapes text for a table cell.
-pub(crate) fn escape_cell(text: &str) -> String {
+#[must_use]
+pub fn escape_cell(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for letter in break_links(text).chars() {
         match letter {

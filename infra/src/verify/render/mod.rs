@@ -23,7 +23,7 @@ use super::finding::{
 use crate::resource::Kind;
 
 pub use junit::render_junit;
-pub(super) use markdown::escape_cell;
+pub use markdown::escape_cell;
 pub use redaction::redact_text;
 pub use sarif::render_sarif;
 pub use screen::{ReportRoom, render_screen, screen_rank};

@@ -218,7 +218,7 @@ pub(crate) fn find_cluster_kvnode(session: &Session, target: &AwsTarget) -> Resu
 }
 
 /// Returns the `named` kvnode, else one that was cross-compiled for the instances, else this machine's own.
-fn find_local_kvnode(
+pub(crate) fn find_local_kvnode(
     session: &Session,
     target: &AwsTarget,
     named: Option<&Path>,

@@ -243,12 +243,15 @@ impl AwsTarget {
         save_context::save(session, &self.state_entry.label, context)
     }
 
-    /// Saves the specification with its derived CIDR blocks written out, so that adding zones later moves no subnet.
-    /// If that form is not valid, the specification is saved as given.
+    /// Returns the network with its derived CIDR blocks written out, so that adding zones later moves no subnet. If
+    /// that form is not valid, the network is returned as given.
+    pub(crate) fn settled_network(&self) -> Network {
+        Network::parse_with(self.network.settled_draft(), self.network.existing().clone())
+            .unwrap_or_else(|_| self.network.clone())
+    }
+
     fn save_specification(&self) -> Result<(), CommandError> {
-        let settled = Network::parse_with(self.network.settled_draft(), self.network.existing().clone())
-            .unwrap_or_else(|_| self.network.clone());
-        let text = spec::render(&Specification::Aws(Box::new(settled)));
+        let text = spec::render(&Specification::Aws(Box::new(self.settled_network())));
         let path = saved_spec_file(&self.dir);
         write_private(&path, text.as_bytes())
             .map_err(|error| CommandError::failed(error.to_string()).because_of_source(&error))

@@ -61,6 +61,34 @@ pub(crate) fn record_repairs(target: &AwsTarget, repairs: RepairRecord) -> Resul
     save_json(&target.dir, DAEMON_FILE, &DaemonRecord { repairs, ..record })
 }
 
+/// See `lifecycle::plan::revision`.
+pub(crate) fn revision(target: &AwsTarget) -> Result<Option<String>, CommandError> {
+    Ok(load(target)?.revision)
+}
+
+/// Saves `revision`. `None` keeps the current one.
+pub(crate) fn record_revision(target: &AwsTarget, revision: Option<String>) -> Result<(), CommandError> {
+    if revision.is_none() {
+        return Ok(());
+    }
+    save_json(&target.dir, DAEMON_FILE, &DaemonRecord { revision, ..load(target)? })
+}
+
+/// Returns the nodes whose scheduled jobs were not installed by the script with this digest.
+pub(crate) fn nodes_without_jobs(target: &AwsTarget, digest: &str) -> Result<Vec<NodeName>, CommandError> {
+    let installed = load(target)?.jobs;
+    let names = target.network.nodes().iter().map(|node| node.name.clone());
+    Ok(names.filter(|node| installed.get(node).is_none_or(|installed| installed != digest)).collect())
+}
+
+/// Records that `nodes` have the scheduled jobs of the script with this digest, and forgets nodes that have left.
+pub(crate) fn record_jobs(target: &AwsTarget, nodes: &[NodeName], digest: &str) -> Result<(), CommandError> {
+    let mut record = load(target)?;
+    record.jobs.retain(|node, _| target.network.nodes().iter().any(|desired| desired.name == *node));
+    record.jobs.extend(nodes.iter().map(|node| (node.clone(), digest.to_owned())));
+    save_json(&target.dir, DAEMON_FILE, &record)
+}
+
 /// Returns the digest of the cluster's binary, unless there is none for the instances' architecture.
 pub(crate) fn recorded_digest(target: &AwsTarget) -> Result<Option<String>, CommandError> {
     let DaemonRecord { sha256, is_arm, .. } = load(target)?;

@@ -99,8 +99,9 @@ pub(crate) async fn place_in_vpc(
     }
 
     match purpose {
-        PlacementPurpose::ApplySaved => {
-            let message = format!("a saved plan needs fixed addresses for {}", names.join(", "));
+        // EC2 would pick other addresses than the provisional ones that were reviewed.
+        PlacementPurpose::ApplySaved if vpc.is_shared => {
+            let message = format!("in a shared VPC, a saved plan needs fixed addresses for {}", names.join(", "));
             return Err(CommandError::new(Exit::Refused, message).hint(
                 "nothing was changed; set `addresses` in each zone of cluster.yaml and plan again, or leave --plan out",
             ));
@@ -115,7 +116,8 @@ pub(crate) async fn place_in_vpc(
             vpc.nodes.extend(names.into_iter().zip(free));
             network = vpc.place(requested).map_err(|problems| invalid_spec_error(&problems))?;
         }
-        PlacementPurpose::Inspect | PlacementPurpose::Plan | PlacementPurpose::Apply => {}
+        PlacementPurpose::Inspect | PlacementPurpose::Plan | PlacementPurpose::Apply | PlacementPurpose::ApplySaved => {
+        }
     }
 
     Ok(AwsTarget { network, ..target })

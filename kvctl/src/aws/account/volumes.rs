@@ -33,6 +33,12 @@ pub(crate) fn identify(target: &AwsTarget, observed: &ObservedCluster) -> Result
     Ok(DataVolumes::of(observed, &recorded(target)?))
 }
 
+/// Whether `plan` has identified a volume that the record lacks.
+pub(crate) fn has_unrecorded(target: &AwsTarget, plan: &Plan) -> Result<bool, CommandError> {
+    let recorded = recorded(target)?;
+    Ok(identified(plan).any(|(node, id)| recorded.get(node) != Some(id)))
+}
+
 /// Records the volumes that `plan` has identified. Other nodes keep their entries.
 pub(crate) fn record(target: &AwsTarget, plan: &Plan) -> Result<(), CommandError> {
     record_ids(target, identified(plan).map(|(node, id)| (node.clone(), id.clone())))

@@ -1,10 +1,11 @@
 //! Adds, removes or replaces the nodes of an AWS cluster while it keeps serving.
 //!
 //! This file finds the change and decides whether it can run in stages. `ring` queries the nodes, `preview` describes
-//! the change, `stages` orders it, and a `StageEngine` applies one stage. `repair` plans requested replacements, and
+//! the change, `planned` adds it to the plan, `stages` orders it, and a `StageEngine` applies one stage. `repair` plans requested replacements, and
 //! `removal` deletes broken and retired nodes. Both engines use this path.
 
 mod engine;
+pub(super) mod planned;
 mod preview;
 mod removal;
 mod repair;
@@ -28,6 +29,7 @@ use super::nodes::replace;
 use super::target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::options::UpOptions;
 use crate::lifecycle::unfinished::Unfinished;
 use crate::session::Session;
 use crate::state::{self, read_bounded};
@@ -65,6 +67,8 @@ pub(crate) struct NodeChange<'a> {
     preview: NodeChangePreview,
     /// The advice of the failed query that prevents stages, such as to install the Session Manager plugin.
     obstacle_hints: Vec<String>,
+    /// Whether this command can reach the nodes' API.
+    asks_nodes: bool,
 }
 
 impl<'a> NodeChange<'a> {
@@ -78,6 +82,7 @@ impl<'a> NodeChange<'a> {
         connected: &AwsConnection,
         observed: &ObservedCluster,
         request: &ReplacementRequest,
+        asks_nodes: bool,
     ) -> Result<Self, CommandError> {
         // `origin` is the state before the change. `existing` holds the subnets and addresses in a given VPC.
         let SavedTransition { mut origin, existing: existing_before } = load_transition(target)?;
@@ -103,8 +108,17 @@ impl<'a> NodeChange<'a> {
         let needs_roll = !preview.replace.is_empty() || replace::nodes_in_progress(&target.dir)?.is_some();
         let refreshed =
             transition.origin.images.keys().filter(|id| !earlier_images.contains_key(*id)).cloned().collect();
-        let mut change =
-            Self { session, target, transition, existing, needs_roll, refreshed, preview, obstacle_hints: Vec::new() };
+        let mut change = Self {
+            session,
+            target,
+            transition,
+            existing,
+            needs_roll,
+            refreshed,
+            preview,
+            obstacle_hints: Vec::new(),
+            asks_nodes,
+        };
 
         change.preview_ring(observed).await;
         if change.is_pending() {
@@ -123,7 +137,7 @@ impl<'a> NodeChange<'a> {
         let all_should_be_healthy = !self.needs_roll && self.transition.absent.is_empty();
         let may_be_outside_ring = all_should_be_healthy && healthy_targets < self.target.network.nodes().len();
         let ring_may_change = self.changes_ring() || may_be_outside_ring;
-        if !ring_may_change {
+        if !ring_may_change || !self.asks_nodes {
             return;
         }
 
@@ -169,43 +183,40 @@ impl<'a> NodeChange<'a> {
         if self.is_staged() { None } else { plan.outage(self.target.network.replicas()) }
     }
 
-    /// Decides between a staged change and `plan`, which applies everything at once. Afterwards, `is_staged` reports
-    /// which was chosen.
-    ///
+    /// Decides between a staged change and one that applies everything at once. Afterwards, `is_staged` reports which
+    /// was chosen.
+    pub(super) async fn choose_strategy(&mut self, options: &UpOptions) -> Result<(), CommandError> {
+        if self.replaces_at_once(options.accept_outage) {
+            self.needs_roll = false;
+            self.preview.replace.clear();
+        } else if !options.dry_run && self.is_staged() && self.only_rolls() && !self.any_node_responds().await? {
+            // A roll needs responding nodes. For a ring change, `detect` has already queried them.
+            self.preview.obstacle = Some("no node answers through AWS Systems Manager".to_owned());
+        }
+        Ok(())
+    }
+
+    /// `--accept-outage` normally replaces all instances at once. During a repair it covers only the broken ones, so the
+    /// healthy ones are still rolled.
+    const fn replaces_at_once(&self, accept_outage: bool) -> bool {
+        let is_for_repair = self.is_staged() && !self.preview.discard.instances.is_empty();
+        accept_outage && !is_for_repair
+    }
+
     /// # Errors
     /// The change cannot be staged and `--accept-outage` is missing, or it drops replicas and `--accept-risk` is
-    /// missing (exit 13). Nothing was changed.
-    pub(super) async fn choose_strategy(
-        &mut self,
-        plan: &Plan,
-        is_saved_plan: bool,
-        accept_outage: bool,
-    ) -> Result<(), CommandError> {
+    /// missing (exit 13).
+    pub(super) fn refuse_unsafe(&self, plan: &Plan, accept_outage: bool) -> Result<(), CommandError> {
         if let Some(ring) = &self.preview.ring {
             ring.check_allowed(self.session)?;
         }
-
-        if is_saved_plan && self.is_pending() {
-            self.preview.obstacle = Some("a saved plan cannot be applied in stages; omit --plan".to_owned());
-        }
         self.check_repairs(accept_outage)?;
         self.refuse_dropped_replicas()?;
+        if self.replaces_at_once(accept_outage) { Ok(()) } else { self.refuse_unsafe_plan(plan) }
+    }
 
-        // `--accept-outage` normally replaces all instances at once. During a repair it covers only the broken ones, so
-        // the healthy ones are still rolled.
-        let is_for_repair = self.is_staged() && !self.preview.discard.instances.is_empty();
-        if accept_outage && !is_for_repair {
-            self.needs_roll = false;
-            self.preview.replace.clear();
-            return Ok(());
-        }
-
-        // A roll needs responding nodes. For a ring change, `detect` has already queried them.
-        if self.is_staged() && self.only_rolls() && !self.any_node_responds().await? {
-            self.preview.obstacle = Some("no node answers through AWS Systems Manager".to_owned());
-        }
-
-        self.refuse_unsafe_plan(plan)
+    fn needs_stages(&self) -> bool {
+        self.changes_ring() || Unfinished::load(&self.target.dir).has_node_change()
     }
 
     /// Whether the change replaces instances one at a time, without a ring change or a repair.
@@ -215,11 +226,9 @@ impl<'a> NodeChange<'a> {
 
     /// Fails if `plan` would cause an outage, or if an obstacle prevents stages that the change needs.
     fn refuse_unsafe_plan(&self, plan: &Plan) -> Result<(), CommandError> {
-        let has_unfinished_change = Unfinished::load(&self.target.dir).has_node_change();
-        let needs_stages = self.changes_ring() || has_unfinished_change;
         let refusal = if let Some(outage) = self.outage(plan) {
             failure::from_outage(&outage)
-        } else if needs_stages && self.preview.obstacle.is_some() {
+        } else if self.needs_stages() && self.preview.obstacle.is_some() {
             CommandError::new(Exit::Refused, "the nodes cannot be changed safely")
                 .hint("nothing was changed; to change the instances alone: kvctl cluster up --accept-outage")
         } else {

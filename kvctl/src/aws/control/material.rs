@@ -54,10 +54,14 @@ pub(crate) fn ensure_lasting_secrets(
     secrets::ensure_balancer_certificate(dir, network, ca_must_exist, now + RENEW_BEFORE_SECONDS)
 }
 
+pub(crate) fn has_ca_key(dir: &ClusterDir) -> bool {
+    dir.certificate_dir().join("ca-key.pem").exists()
+}
+
 /// Whether the directory has all that the nodes read, but not the CA's key. That is enough to repair a cluster.
 pub(crate) fn has_only_node_secrets(dir: &ClusterDir, network: &Network) -> bool {
     let is_present = |role: &String| secret_file(dir, role).is_some_and(|file| file.exists());
-    !dir.certificate_dir().join("ca-key.pem").exists() && infra::terraform::secret_paths(network).iter().all(is_present)
+    !has_ca_key(dir) && infra::terraform::secret_paths(network).iter().all(is_present)
 }
 
 /// Returns the file from which Terraform creates the `tokens` parameter: the whole list, or the first part of a long

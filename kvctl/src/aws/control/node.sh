@@ -104,10 +104,11 @@ ask() {
     if ! [ -e "$RUN/curl" ]; then : >"$RUN/curl"; fi
     while read -r method path body <&3; do
         request_as_root "$method" "$path" "$body"
-        # Of the figures only those that a roll looks at.
+        # Of the figures only those that kvctl looks at.
         if [ "$path" = /metrics ] && [ "$STATUS" = 200 ]; then
             grep -E -e '^kvnode_http_request(s_total|_duration_seconds_bucket)\{.*op="(get|put|delete)"' \
-                -e '^kvnode_health_condition\{' -e '^kvnode_credentials_' "$WORK/body" >"$WORK/figures" || true
+                -e '^kvnode_health_condition\{' -e '^kvnode_credentials_' -e '^kvnode_build_info\{' \
+                "$WORK/body" >"$WORK/figures" || true
             mv -f "$WORK/figures" "$WORK/body"
         fi
         printf '%s,%s,%s,%s;' "$STATUS" "$SENT" "$ANSWERED" "$(base64 -w 0 <"$WORK/body")" >>"$WORK/answers"

@@ -22,7 +22,8 @@ use super::plugin::SsmTunnel;
 /// sockets.
 const MAX_CONNECTIONS: usize = 256;
 /// How long a new connection's first request may get no response. A plugin that has lost its session may still listen.
-const SILENCE_LIMIT: Duration = Duration::from_secs(20);
+/// A change of tokens may take 25 s.
+const SILENCE_LIMIT: Duration = Duration::from_secs(30);
 /// The pause before a session is reopened. It doubles after each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(15);

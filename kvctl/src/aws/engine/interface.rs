@@ -11,32 +11,44 @@ use crate::aws::account::connection::AwsConnection;
 use crate::aws::change::{StageEngine, StagesOutcome};
 use crate::aws::nodes::boot::BootMonitor;
 use crate::aws::observation::PendingChange;
-use crate::aws::resources::observe::ObservedPlan;
 use crate::aws::safeguards::report::SafeguardReport;
 use crate::error::CommandError;
-use crate::exit_code::Exit;
+use crate::lifecycle::plan::ClusterPlan;
+use crate::lifecycle::up_report::UpOutcome;
 
 pub(crate) trait Engine: StageEngine {
-    /// The engine's own form of a plan.
-    type Confirmed;
+    /// The engine's own form of the changes of resources.
+    type Steps;
 
     fn connection(&self) -> &AwsConnection;
 
-    /// Returns the steps of a saved plan, if they take the place of the `current` ones in all checks.
-    fn saved_steps(&self, _current: &ObservedPlan) -> Result<Option<Plan>, CommandError> {
-        Ok(None)
+    /// Plans the resources, and returns the whole plan of `pending` with them.
+    async fn plan(&self, pending: &PendingChange<'_>) -> Result<(ClusterPlan, Self::Steps), CommandError>;
+
+    /// Whether `steps` are only a preview until [`Engine::prepare`] has run.
+    fn needs_preparation(&self, _steps: &Self::Steps) -> bool {
+        false
     }
 
-    /// Plans, shows the plan and asks the operator. Returns `None` if there is nothing to change.
-    async fn propose(&self, pending: &PendingChange<'_>) -> Result<Option<Self::Confirmed>, CommandError>;
+    async fn prepare(&self, _steps: &Self::Steps) -> Result<(), CommandError> {
+        Ok(())
+    }
 
-    /// Applies what the stages have left of `plan`, and returns the differences that remain.
+    /// Gets ready to apply the plan of `pending`, which the operator has just confirmed.
+    async fn accept(&self, _pending: &PendingChange<'_>) -> Result<(), CommandError> {
+        Ok(())
+    }
+
+    /// Applies what the stages have left of `steps`, and returns the differences that remain.
     async fn apply(
         &self,
-        plan: &Self::Confirmed,
+        steps: &Self::Steps,
         stages: StagesOutcome,
         boots: &BootMonitor<'_>,
     ) -> Result<Plan, CommandError>;
+
+    /// Names the `remaining` differences that this engine leaves, and that may make the wait for the nodes fail.
+    fn warn_before_waiting(&self, _remaining: &Plan) {}
 
     /// Takes the steps that no node needs and that [`Engine::apply`] has left in `remaining`, after all other work.
     async fn apply_postponed(&self, _remaining: &Plan) -> Result<(), CommandError> {
@@ -46,13 +58,7 @@ pub(crate) trait Engine: StageEngine {
     /// Returns how long `up` waits for the nodes to serve, or `None` if the engine's plan includes that wait.
     fn node_timeout(&self) -> Option<Duration>;
 
-    /// Prints the result, and returns the exit code.
-    fn report(
-        &self,
-        summary: &UpSummary<'_>,
-        applied: Option<&Self::Confirmed>,
-        remaining: &Plan,
-    ) -> Result<Exit, CommandError>;
+    fn report(&self, summary: &UpSummary<'_>, applied: Option<&Self::Steps>, remaining: &Plan) -> UpOutcome;
 }
 
 /// The part of the result of `up` that both engines print.

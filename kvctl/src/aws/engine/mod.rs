@@ -3,6 +3,7 @@
 //! `interface` is what `up` asks of them, and `removal` what `down` asks. `sdk` calls AWS itself, and `terraform` runs
 //! the modules of `terraform/`.
 
+mod changes;
 pub(super) mod interface;
 pub(super) mod removal;
 pub(super) mod sdk;

@@ -20,6 +20,7 @@ use crate::aws::account::failure::{self, DURING_UP};
 use crate::aws::control::instances::{self, InstanceList};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::plan::{Action, Change, ClusterPlan, Subject};
 use crate::nodes::names::format_nodes;
 use crate::session::Session;
 use crate::ui::progress::ProgressTask;
@@ -52,8 +53,10 @@ pub(crate) struct BootMonitor<'a> {
 pub(crate) struct FailedBoots(BTreeMap<NodeName, BootFailure>);
 
 impl FailedBoots {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Adds the repetition of each boot to `plan`.
+    pub(crate) fn add_to(&self, plan: &mut ClusterPlan) {
+        let repeat = |node: &NodeName| Change::new(Subject::Node, Action::Start, node.as_str());
+        self.0.keys().for_each(|node| plan.add(repeat(node).with_detail("its failed first boot runs again")));
     }
 }
 

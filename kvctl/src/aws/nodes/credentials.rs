@@ -16,16 +16,20 @@ use infra::provider::{CloudFailure, FailureClass};
 use infra::terraform::{KVCTL, TERRAFORM};
 use infra::topology::NodeName;
 
-use crate::aws::account::connection::AwsConnection;
+use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::failure::{self, DURING_UP};
 use crate::aws::control::clock::RunClock;
 use crate::aws::control::instances::{InstanceList, ReloadOutcome};
+use crate::aws::control::material;
 use crate::aws::state::AwsCommand;
+use crate::aws::state::summary::ClusterSummary;
+use crate::aws::target::{read_network, saved_spec_file};
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::closed_start;
 use crate::lifecycle::options::AffectedCredentials;
+use crate::lifecycle::plan::{Action, Change, ClusterPlan, Subject};
 use crate::lifecycle::unfinished::Unfinished;
 use crate::nodes::credentials::NodeMetrics;
 use crate::session::Session;
@@ -152,16 +156,57 @@ impl<'a> CredentialDelivery<'a> {
     }
 }
 
+/// The work on certificates and tokens that `up` finds.
+pub(crate) struct PendingCredentials {
+    /// The owners of the certificates to renew.
+    renewal: Option<Vec<String>>,
+    is_undelivered: bool,
+}
+
+impl PendingCredentials {
+    /// A dry run on a machine that lacks the CA's key takes the cluster's summary for what `up` will find.
+    pub(crate) async fn detect(
+        session: &Session,
+        target: &AwsTarget,
+        connected: &AwsConnection,
+        dry_run: bool,
+    ) -> Self {
+        let certificates = CertificatePlan::of_network(&target.network);
+        let now = secrets::now_seconds();
+        if !dry_run || !target.is_recorded() || material::has_ca_key(&target.dir) {
+            let renewal = renewal::find_due(&target.dir, certificates, now).map(|due| due.owners());
+            return Self { renewal, is_undelivered: Unfinished::load(&target.dir).has_undelivered_credentials() };
+        }
+
+        let summary = ClusterSummary::read(session, target, connected).await.unwrap_or_default();
+        let days = |network: &Network| network.draft().certificate_days.unwrap_or(u16::MAX);
+        let is_shortened =
+            read_network(&saved_spec_file(&target.dir)).is_ok_and(|saved| days(&target.network) < days(&saved));
+        let is_due = is_shortened || summary.renewal_after.is_some_and(|due_after| due_after < now);
+        Self { renewal: is_due.then(|| certificates.owners()), is_undelivered: summary.has_undelivered_credentials }
+    }
+
+    pub(crate) const fn is_renewal_due(&self) -> bool {
+        self.renewal.is_some()
+    }
+
+    pub(crate) fn add_to(&self, plan: &mut ClusterPlan) {
+        self.renewal.iter().for_each(|owners| plan.add_renewal(owners));
+        if self.is_undelivered {
+            plan.add(Change::new(Subject::Secrets, Action::Finish, "the delivery of changed tokens and certificates"));
+        }
+    }
+}
+
 /// Renews the certificates if they are due. `cluster up` does this first, because a new instance cannot start with an
 /// expired one. A failed delivery is no error: an instance may need repair, so `up` tries again at its end.
 ///
 /// # Errors
-/// The operator declines, or the state directory cannot be written.
+/// The state directory cannot be written.
 pub(crate) async fn renew_due(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<(), CommandError> {
     let AwsCommand { session, target, transaction } = command;
     let plan = CertificatePlan::of_network(&target.network);
     let Some(plan) = renewal::find_due(&target.dir, plan, secrets::now_seconds()) else { return Ok(()) };
-    session.ui.confirm("This renews the cluster's certificates", target.name.as_str())?;
 
     transaction.lock_secrets().await?;
     let mut pending = PendingItems::load(&target.dir)?;

@@ -7,12 +7,9 @@ use infra::network::Network;
 use infra::observed::ObservedCluster;
 use infra::pricing;
 use infra::resource::{DesiredResource, Kind};
-use serde::Serialize;
 
 use super::short_plan::count_by_kind;
-use crate::error::CommandError;
-use crate::session::Session;
-use crate::ui::{OutputMode, Ui, pluralize};
+use crate::ui::pluralize;
 
 /// A plan with fewer creations fits a screen, and gets no summary.
 const MIN_SUMMARIZED: usize = 20;
@@ -65,17 +62,4 @@ pub(crate) fn render_cost(network: &Network, desired: &[DesiredResource]) -> Str
     let mut text = format!("cost     {}\n", pricing::estimate(network.region(), desired.iter()).sentence());
     text.extend(pricing::describe_option_costs(desired).iter().map(|cost| format!("         {cost}\n")));
     text
-}
-
-/// Prints `document` in the selected JSON format, or calls `print_text`.
-pub(crate) fn print_result(
-    session: &Session,
-    document: &impl Serialize,
-    print_text: impl FnOnce(&Ui) -> Result<(), CommandError>,
-) -> Result<(), CommandError> {
-    match session.settings.output {
-        OutputMode::Table => print_text(&session.ui),
-        OutputMode::Json => session.ui.json(document),
-        OutputMode::Jsonl => session.ui.json_line(document),
-    }
 }

@@ -3,7 +3,6 @@
 //! It calls nothing in AWS, so `--skip-preflight` does not skip it.
 
 use infra::observed::ObservedCluster;
-use infra::plan::RoleUpgrade;
 use infra::resource::Kind;
 
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
@@ -12,7 +11,7 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
 
-/// Warns of the specification's risks, and announces an upgrade of the nodes' IAM role, which no plan shows.
+/// Warns of the specification's risks.
 ///
 /// # Errors
 /// The cluster is new, and its name would let one cluster's IAM policy reach another's resources (exit 13).
@@ -33,10 +32,6 @@ pub(crate) fn review_cluster(
         session.ui.warn(risk);
     }
 
-    for upgrade in RoleUpgrade::find(&connected.desired, observed) {
-        let (role, lack) = (upgrade.role, upgrade.describe_lack());
-        session.ui.note(format!("the role {role} {lack}; `up` corrects that, if you may change the role"));
-    }
     note_backup_permission(session, target, connected, observed);
     Ok(())
 }

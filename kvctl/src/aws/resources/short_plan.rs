@@ -10,12 +10,11 @@ use infra::resource::Kind;
 
 use super::progress::pluralize_kind;
 use crate::advice::quote_path;
+use crate::lifecycle::plan::MAX_LINES_BELOW_VERDICT;
 use crate::ui::pluralize;
 
 /// Up to this many creations are listed, because they take little more room than their counts.
 pub(crate) const MAX_LISTED_CREATIONS: usize = 6;
-/// A listing of more lines than this may push the verdict off the screen once it is wrapped.
-const MAX_LINES_BELOW_VERDICT: usize = 10;
 
 /// Renders the steps, blockers and notes of a plan.
 pub(crate) fn render_steps(plan: &Plan) -> String {

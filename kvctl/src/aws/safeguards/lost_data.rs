@@ -13,6 +13,7 @@ use crate::aws::account::daemon_record;
 use crate::aws::state;
 use crate::error::CommandError;
 use crate::lifecycle::lost_data::LostData;
+use crate::lifecycle::plan::{ClusterPlan, HazardKind};
 use crate::lifecycle::unfinished::Unfinished;
 use crate::session::Session;
 
@@ -68,9 +69,15 @@ pub(crate) async fn require_consent(
 }
 
 /// Adds the loss to a plan.
-pub(crate) fn warn(session: &Session, target: &AwsTarget, observed: &ObservedCluster) -> Result<(), CommandError> {
+pub(crate) fn add_to(
+    plan: &mut ClusterPlan,
+    session: &Session,
+    target: &AwsTarget,
+    observed: &ObservedCluster,
+) -> Result<(), CommandError> {
     if is_lost(target, observed)? {
         LostData::new(&target.dir, EVIDENCE).warn(session);
+        plan.add_hazard(HazardKind::DataLoss, format!("{EVIDENCE}; up requires --restore-from or --start-empty"));
     }
     Ok(())
 }

@@ -81,7 +81,7 @@ pub(super) fn lock_cache(dir: &ClusterDir) -> Result<File, state::Error> {
 }
 
 /// Returns the cluster as the directory has it now, which may differ from the specification given to the command.
-pub(super) fn saved_target(session: &Session, target: &AwsTarget) -> Result<Option<AwsTarget>, CommandError> {
+pub(crate) fn saved_target(session: &Session, target: &AwsTarget) -> Result<Option<AwsTarget>, CommandError> {
     if read_network(&saved_spec_file(&target.dir)).is_err() {
         return Ok(None);
     }

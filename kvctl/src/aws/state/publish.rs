@@ -107,7 +107,11 @@ impl RemoteState {
         .await?;
 
         self.mark_config_current()?;
-        if secret_files.is_some() { self.mark_secrets_current() } else { Ok(()) }
+        if secret_files.is_some() {
+            self.mark_secrets_current()?;
+            Box::pin(self.update_summary()).await;
+        }
+        Ok(())
     }
 
     /// Refuses a change of secrets that are shared in Parameter Store. Other operators would keep fetching the old ones.

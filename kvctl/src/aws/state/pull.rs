@@ -40,6 +40,8 @@ pub(crate) enum SecretUse {
     None,
     /// Only shared secrets that this machine has fetched before, so a read-only role never asks for them.
     IfCached,
+    /// Like `IfCached`, and otherwise only what the nodes read. That never includes the CA's key or the admin token.
+    OfNodes,
     /// If the shared secrets cannot be read, the nodes' parameters are used. They suffice for a repair.
     Required,
     /// Like `Required`, without that fallback.
@@ -57,7 +59,9 @@ pub(crate) async fn resolve_current(
 ) -> Result<AwsTarget, CommandError> {
     let mut remote = RemoteState::connect(session, &resolve(session, request)?).await?;
     match Box::pin(remote.refresh(secrets)).await {
-        Err(error) if secrets != SecretUse::Required => warn_of_stale_cache(session, error.message()),
+        Err(error) if !matches!(secrets, SecretUse::Required | SecretUse::OfNodes) => {
+            warn_of_stale_cache(session, error.message());
+        }
         other => other?,
     }
 
@@ -140,7 +144,10 @@ impl RemoteState {
         let wants_secrets = match secrets {
             SecretUse::None => false,
             SecretUse::IfCached => self.record.secrets.is_some() && cached.secrets.is_some(),
-            SecretUse::Required | SecretUse::All => true,
+            SecretUse::OfNodes if self.record.secrets.is_some() && cached.secrets.is_none() => {
+                return Box::pin(self.pull_only_node_secrets(&cached)).await;
+            }
+            SecretUse::OfNodes | SecretUse::Required | SecretUse::All => true,
         };
         if !wants_secrets {
             return Ok(());
@@ -149,13 +156,20 @@ impl RemoteState {
         self.pull_secrets(secrets, &cached).await
     }
 
+    /// Fetches the nodes' part of the shared secrets. It is not marked as current, so it is never published.
+    async fn pull_only_node_secrets(&self, cached: &CachedVersions) -> Result<(), CommandError> {
+        Box::pin(self.pull_node_parameters(cached)).await?;
+        let fetched = digest(&FileSet::Secret.read(&self.target.dir)?);
+        CachedVersions::update(&self.target.dir, |cached| cached.local_secrets = Some(fetched))
+    }
+
     /// Fetches the secrets from the record, else the bundle, else the nodes' parameters, and marks them as current.
     async fn pull_secrets(&mut self, secret_use: SecretUse, cached: &CachedVersions) -> Result<(), CommandError> {
         if let Some(encrypted) = self.record.secrets.clone() {
             if let Err(error) = self.pull_encrypted(&encrypted, cached).await {
                 // `pull_encrypted` sets `data_key` as soon as it has read the key.
                 let is_key_unreadable = self.data_key.is_none();
-                if secret_use == SecretUse::Required && is_key_unreadable {
+                if matches!(secret_use, SecretUse::Required | SecretUse::OfNodes) && is_key_unreadable {
                     // The nodes have only some of the secrets. They are not marked current, so they are not published.
                     return self.fall_back_to_node_parameters(error, cached).await;
                 }

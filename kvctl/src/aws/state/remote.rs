@@ -66,7 +66,7 @@ pub(super) struct RemoteState {
 }
 
 /// Describes the bucket that holds the cluster's record. The bucket need not exist yet.
-fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordStore {
+pub(super) fn record_store(session: &Session, target: &AwsTarget, account: &str) -> RecordStore {
     let name = target.network.record_bucket(account);
 
     // The bucket gets the same policy as Terraform's state bucket, under its own name.

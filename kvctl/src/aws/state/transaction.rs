@@ -209,6 +209,11 @@ impl Transaction {
         Box::pin(self.remote.lock().await.publish()).await
     }
 
+    /// Corrects the summary for read-only roles, if it is missing or outdated. That takes no lock.
+    pub(crate) async fn update_summary(&self) {
+        Box::pin(self.remote.lock().await.update_summary()).await;
+    }
+
     /// Records the programs that `up` deploys, shares the secrets if `starts_sharing`, and publishes any changes.
     pub(crate) async fn record_up(&self, connected: &AwsConnection, starts_sharing: bool) -> Result<(), CommandError> {
         let mut remote = self.remote.lock().await;

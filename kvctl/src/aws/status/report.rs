@@ -20,7 +20,6 @@ use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::failure::CommandStage;
 use crate::aws::nodes::maintenance::{MaintenanceNotice, MaintenanceReport};
 use crate::aws::resources::observe::{self, ObservedPlan};
-use crate::aws::resources::overview::print_result;
 use crate::aws::resources::progress::pluralize_kind;
 use crate::aws::safeguards::{alerts, lost_data};
 use crate::error::CommandError;
@@ -241,7 +240,7 @@ pub(crate) async fn run(session: &Session, target: &AwsTarget) -> Result<Exit, C
         next_steps: next_steps::advise(&target.network, &observation, nodes, &unfinished, is_intact),
         nodes: nodes.map(|nodes| &nodes.rows[..]).unwrap_or_default(),
     };
-    print_result(session, &document, |ui| {
+    session.print_result(&document, |ui| {
         ui.advise(status.headline(session, target))?;
         print_details(session, &document, nodes)
     })?;

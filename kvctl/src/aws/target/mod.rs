@@ -54,6 +54,8 @@ pub(crate) struct AwsTarget {
     pub(crate) state_entry: AwsClusterDir,
     /// The `node_settings` of the given file. `network` has the recorded ones, until a roll has tried these.
     pub(crate) declared_settings: Option<NodeSettings>,
+    /// Whether the given file has `version`.
+    pub(crate) is_release_pinned: bool,
 }
 
 /// Combines a request with the cluster's saved state.
@@ -92,6 +94,7 @@ pub(crate) fn resolve(session: &Session, request: &ClusterRequest) -> Result<Aws
         dir: state_entry.dir.clone(),
         pinned: state_entry.pinned.clone(),
         declared_settings: request.node_settings().cloned(),
+        is_release_pinned: request.file.as_ref().is_some_and(|file| file.version.is_some()),
         name,
         network,
         state_entry,
@@ -142,7 +145,15 @@ impl AwsTarget {
             AwsClusterDirs::load(session, &Contexts::load(&session.settings.state_dir)?)?.for_network(network, None)?;
         let name = network.cluster().parse().expect("invariant: a network's cluster is a cluster name");
         let dir = state_entry.dir.clone();
-        Ok(Self { dir, pinned: None, declared_settings: None, name, network: network.clone(), state_entry })
+        Ok(Self {
+            dir,
+            pinned: None,
+            declared_settings: None,
+            is_release_pinned: false,
+            name,
+            network: network.clone(),
+            state_entry,
+        })
     }
 
     /// Whether this machine has the specification that `up` last applied.

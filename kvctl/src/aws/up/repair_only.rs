@@ -20,7 +20,8 @@ use crate::aws::account::{daemon_record, volumes};
 use crate::aws::change;
 use crate::aws::engine::terraform;
 use crate::aws::nodes::boot::{BootMonitor, FIRST_BOOT_TIMEOUT};
-use crate::aws::nodes::{credentials, roll_driver};
+use crate::aws::nodes::credentials::{self, PendingCredentials};
+use crate::aws::nodes::roll_driver;
 use crate::aws::resources::apply::apply_plan;
 use crate::aws::resources::observe::{self, ObservedPlan};
 use crate::aws::resources::preflight;
@@ -61,8 +62,14 @@ pub(crate) async fn run(command: AwsCommand<'_>, engine: AwsEngine, options: &Up
     // A new instance cannot start with an expired certificate, so the renewal comes first.
     let mut repairs = repairer.decide(&current.observed, BTreeSet::new()).await?;
     let mut report = RepairReport::new(target, options.dry_run, repairs.actions.clone());
-    if !options.dry_run {
+    let pending = Box::pin(PendingCredentials::detect(session, target, connected, options.dry_run)).await;
+    if pending.is_renewal_due() && options.dry_run {
+        session.ui.note("the repair would renew the certificates, without a restart");
+    } else if pending.is_renewal_due() {
+        session.ui.confirm("This renews the cluster's certificates", target.name.as_str())?;
         Box::pin(credentials::renew_due(command, connected)).await?;
+    }
+    if !options.dry_run {
         if !repairs.actions.is_empty() {
             session.ui.note(repairs.plan.listing().trim_end());
             target.confirm_change(session)?;

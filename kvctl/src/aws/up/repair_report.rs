@@ -11,7 +11,6 @@ use serde::Serialize;
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::nodes::maintenance::{MaintenanceNotice, MaintenanceReport};
 use crate::aws::resources::observe::ObservedPlan;
-use crate::aws::resources::overview::print_result;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
@@ -67,7 +66,7 @@ impl RepairReport {
         }
 
         let is_settled = self.left.is_empty() && (self.repairs.is_empty() || !self.dry_run);
-        print_result(session, self, |ui| if is_settled { ui.outcome(self.render()) } else { ui.text(self.render()) })?;
+        session.print_result(self, |ui| if is_settled { ui.outcome(self.render()) } else { ui.text(self.render()) })?;
         Ok(if is_settled { Exit::Ok } else { Exit::Findings })
     }
 

@@ -143,8 +143,8 @@ impl<'a> CommandProperties<'a> {
                 Self::from_state(Effect::Reads, args.layout.select(args.name.as_deref())).with_end_event()
             }
             cluster::Command::Up(args) => {
-                Self::from_state(manages_or_destroys(args.replaces_data()), args.layout.select(args.name.as_deref()))
-                    .with_end_event()
+                let cluster = args.layout.select(args.name.as_deref()).with_saved_plan(args.plan.as_deref());
+                Self::from_state(manages_or_destroys(args.replaces_data()), cluster).with_end_event()
             }
             cluster::Command::Status(args) => {
                 let cluster = ClusterArguments::new(args.name.as_deref(), args.file.as_deref(), args.provider);
@@ -268,7 +268,10 @@ impl<'a> CommandProperties<'a> {
             terraform::Command::Bootstrap(args) => (Effect::Writes, args.which.select(args.name.as_deref())),
             terraform::Command::Plan(args) => (Effect::Writes, args.which.select(args.name.as_deref())),
             // `apply` may create the cluster, so it need not exist yet.
-            terraform::Command::Apply(args) => (Effect::Manages, args.which.select(args.name.as_deref()).or_new()),
+            terraform::Command::Apply(args) => (
+                Effect::Manages,
+                args.which.select(args.name.as_deref()).with_saved_plan(args.plan.as_deref()).or_new(),
+            ),
             terraform::Command::Destroy(args) => {
                 let effect = manages_or_destroys(args.delete_data && !args.dry_run);
                 (effect, args.which.select(args.name.as_deref()))

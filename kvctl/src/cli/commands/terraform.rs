@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::cluster::change;
 use crate::cluster::dispatch::{self, ClusterArguments, Target};
+use crate::data::backup::rebuild;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::lifecycle::options::{TerraformOptions, TerraformStep};
+use crate::lifecycle::options::{TerraformOptions, TerraformStep, ToolOptions, UpOptions};
+use crate::lifecycle::plan::ClusterPlan;
 use crate::session::Session;
 use crate::units;
 
@@ -24,10 +27,10 @@ pub enum Command {
     #[command(after_help = "Example:\n  kvctl terraform bootstrap -f cluster.yaml")]
     Bootstrap(TerraformBootstrapArgs),
     /// Show what Terraform would change (exit 10: changes pending)
-    #[command(after_help = "Example:\n  kvctl terraform plan -f cluster.yaml --out cluster.tfplan")]
+    #[command(after_help = "Example:\n  kvctl terraform plan -f cluster.yaml --out cluster.plan")]
     Plan(TerraformPlanArgs),
     /// Create or update the cluster; same as `cluster up --engine terraform`
-    #[command(after_help = "Example:\n  kvctl terraform apply -f cluster.yaml --plan cluster.tfplan")]
+    #[command(after_help = "Example:\n  kvctl terraform apply --plan cluster.plan")]
     Apply(TerraformApplyArgs),
     /// Take the cluster down; same as `cluster down --engine terraform`
     #[command(after_help = "Example:\n  kvctl terraform destroy shop-prod --dry-run")]
@@ -87,7 +90,7 @@ pub struct TerraformBootstrapArgs {
 pub struct TerraformPlanArgs {
     /// Name of the cluster [default: that of the context]
     pub name: Option<String>,
-    /// Save the plan to this file, for `terraform apply --plan`; it is as sensitive as the state
+    /// Save the plan to this file, for `terraform apply --plan`; it holds no secret
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
     /// Path to the kvnode binary [default: next to kvctl, then in PATH]
@@ -170,19 +173,8 @@ pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -
     let step = match *command {
         Command::Vars(ref vars) => TerraformStep::Variables { kvnode: vars.kvnode.clone(), out: vars.out.clone() },
         Command::Bootstrap(TerraformBootstrapArgs { dry_run, .. }) => TerraformStep::Bootstrap { dry_run },
-        Command::Plan(ref plan) => TerraformStep::Plan {
-            kvnode: plan.kvnode.clone(),
-            out: plan.out.clone(),
-            skip_preflight: plan.skip_preflight,
-        },
-        Command::Apply(ref apply) => TerraformStep::Apply {
-            kvnode: apply.kvnode.clone(),
-            plan: apply.plan.clone(),
-            timeout: apply.timeout,
-            accept_outage: apply.accept_outage,
-            accept_risk: apply.accept_risk,
-            skip_preflight: apply.skip_preflight,
-        },
+        Command::Plan(ref args) => return plan(session, target, args).await,
+        Command::Apply(ref args) => return apply(session, target, args).await,
         Command::Destroy(TerraformDestroyArgs { delete_data, dry_run, timeout, .. }) => {
             TerraformStep::Destroy { delete_data, dry_run, timeout }
         }
@@ -190,4 +182,36 @@ pub(crate) async fn run(session: &Session, target: &Target, command: &Command) -
     };
     let options = TerraformOptions { terraform: common_flags.terraform.clone(), step };
     dispatch::terraform(session, target, &options).await
+}
+
+async fn plan(session: &Session, target: &Target, args: &TerraformPlanArgs) -> Result<Exit, CommandError> {
+    let options = UpOptions {
+        dry_run: true,
+        tools: ToolOptions::of_terraform(args.which.terraform.clone()),
+        kvnode: args.kvnode.clone(),
+        out: args.out.clone(),
+        skip_preflight: args.skip_preflight,
+        ..UpOptions::default()
+    };
+    dispatch::with_provider_end_event(
+        session,
+        target,
+        change::preview(session, target, &options, ClusterPlan::default()),
+    )
+    .await
+}
+
+async fn apply(session: &Session, target: &Target, args: &TerraformApplyArgs) -> Result<Exit, CommandError> {
+    let options = UpOptions {
+        tools: ToolOptions::of_terraform(args.which.terraform.clone()),
+        kvnode: args.kvnode.clone(),
+        accept_outage: args.accept_outage,
+        accept_risk: args.accept_risk,
+        skip_preflight: args.skip_preflight,
+        timeout: Some(args.timeout),
+        ..UpOptions::default()
+    };
+    let bring_up = async |options: &UpOptions| Box::pin(rebuild::run_without_restore(session, target, options)).await;
+    let up = Box::pin(change::up(session, target, &options, ClusterPlan::default(), bring_up));
+    dispatch::with_provider_end_event(session, target, up).await
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use kvnode_runtime::clock;
 
 use super::commands::properties::{CommandProperties, ConnectionFlags};
-use super::commands::{self, cluster};
+use super::commands::{self, cluster, terraform};
 use crate::cli::{self, Cli, Command};
 use crate::cluster::dispatch::{ClusterHandle, Target};
 use crate::error::CommandError;
@@ -21,7 +21,7 @@ use crate::interruption::Interruption;
 use crate::session::Session;
 use crate::settings::endpoint::make_token_optional;
 use crate::settings::{Environment, Settings};
-use crate::ui;
+use crate::ui::{self, OutputFormat};
 
 /// The time in which a command may stop, or say how it will, before Ctrl-C gets the general answer.
 const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(700);
@@ -172,9 +172,17 @@ fn report(error: &CommandError) -> Exit {
 /// Rejects the global options that this command would ignore or misread.
 fn check_global_options(cli: &Cli) -> Result<(), CommandError> {
     let is_report_format = cli.global.output.is_of_reports();
-    if is_report_format && !matches!(cli.command, Command::Verify(_)) {
-        return Err(CommandError::usage("only kvctl verify supports the formats sarif, junit and markdown")
-            .hint("use -o table, -o json or -o jsonl"));
+    let is_plan = matches!(
+        cli.command,
+        Command::Cluster(cluster::Command::Plan(_)) | Command::Terraform(terraform::Command::Plan(_))
+    );
+    let is_supported =
+        matches!(cli.command, Command::Verify(_)) || (is_plan && cli.global.output == OutputFormat::Markdown);
+    if is_report_format && !is_supported {
+        return Err(CommandError::usage(
+            "only kvctl verify supports sarif and junit, and only verify and plan support markdown",
+        )
+        .hint("use -o table, -o json or -o jsonl"));
     }
     if cli.global.lock_timeout.is_some() && matches!(cli.command, Command::Lock(_)) {
         return Err(CommandError::usage("--lock-timeout is for commands that change a cluster")

@@ -2,7 +2,7 @@
 //!
 //! Copies are merged and never replaced, so none of these steps undoes a revocation that the other side knows.
 
-use kvnode_api::tokens::{StoredToken, TokenChange, TokenRegistry};
+use kvnode_api::tokens::{StoredToken, TokenChange, TokenHash, TokenRegistry};
 use kvnode_runtime::clock;
 
 use super::rotation;
@@ -49,6 +49,17 @@ pub(crate) async fn restore_into_rebuilt(
         Box::pin(rotation::run(session, target, revoke_old, false)).await?;
     }
     merge(session, &open()?, backup).await
+}
+
+/// Revokes exactly the secrets with these hashes, whatever their tokens are named by now.
+pub(crate) async fn revoke_secrets(
+    session: &Session,
+    store: &TokenStore,
+    hashes: impl Iterator<Item = TokenHash>,
+) -> Result<(), CommandError> {
+    let mut revocations = TokenRegistry::default();
+    hashes.for_each(|hash| revocations.revoke(hash));
+    if revocations.is_empty() { Ok(()) } else { merge(session, store, &revocations).await }
 }
 
 /// Gives the session's cluster what a backup has, through the API.

@@ -5,7 +5,7 @@
 
 use kvnode_api::credentials::TOKENS;
 use kvnode_api::tokens::{
-    EffectKind, TokenChangeDocument, TokenDecision, TokenHash, TokenListDocument, TokenNodes, TokenRegistry, Tokens,
+    EffectKind, TokenChangeDocument, TokenDecision, TokenListDocument, TokenNodes, TokenRegistry, Tokens,
 };
 
 use super::confirmation;
@@ -13,13 +13,7 @@ use crate::cluster::dispatch::{ClusterHandle, CredentialChange};
 use crate::error::CommandError;
 use crate::lifecycle::options::AffectedCredentials;
 use crate::session::Session;
-use crate::state::{ClusterDir, secrets};
-
-pub(super) fn list(dir: &ClusterDir) -> Result<TokenListDocument, CommandError> {
-    let file = secrets::read_token_file(dir)?;
-    let caller = secrets::admin_token(dir)?.map(|token| TokenHash::of(token.as_bytes()));
-    Ok(TokenListDocument { tokens: file.accepted(), caller, registry: file.registry().clone(), ..Default::default() })
-}
+use crate::state::secrets;
 
 /// Makes a change that `decide` has accepted for the current file.
 pub(super) async fn change(
@@ -31,7 +25,7 @@ pub(super) async fn change(
         .with_sync(session, async |cluster| {
             let dir = cluster.dir();
             let _lock = dir.lock()?;
-            let TokenDecision { delta, effects } = decide(&list(dir)?)?;
+            let TokenDecision { delta, effects } = decide(&secrets::list_tokens(dir)?)?;
             let delivery = cluster.begin_change(session, &AffectedCredentials::Tokens).await?;
             let file = with_registry(&secrets::read_token_file(dir)?, &delta);
             secrets::write_token_file(dir, &file)?;

@@ -99,13 +99,17 @@ impl TokenStore {
         let Some(reason) = store.file_reason().filter(|_| is_behind_tunnel) else { return Ok(store) };
 
         Ok(match store.managed_cluster().call_without_tunnel(session, "/v1/admin/tokens", None).await {
-            Ok(listing) => Self { access: Access::RunCommand, listing, ..store },
+            // The node has seen a temporary token as the caller, but it is kvctl's own that pruning must spare.
+            Ok(listing) => {
+                let listing = TokenListDocument { caller: store.listing.caller, ..listing };
+                Self { access: Access::RunCommand, listing, ..store }
+            }
             Err(error) => Self { access: Access::File { reason: format!("{reason}; {}", error.message()) }, ..store },
         })
     }
 
     pub(super) fn of_file(cluster: ClusterHandle, reason: &str) -> Result<Self, CommandError> {
-        let listing = token_file::list(cluster.dir())?;
+        let listing = secrets::list_tokens(cluster.dir())?;
         Ok(Self { cluster: Some(cluster), access: Access::File { reason: reason.to_owned() }, listing, is_new: false })
     }
 
@@ -202,7 +206,7 @@ impl TokenStore {
     }
 
     /// Merges `registry` into the state directory's copy and delivers that. Returns whether every machine has it.
-    pub(super) async fn save_copy(&self, session: &Session, registry: &TokenRegistry) -> bool {
+    pub(crate) async fn save_copy(&self, session: &Session, registry: &TokenRegistry) -> bool {
         let Some(cluster) = &self.cluster else { return false };
         let deadline = clock::monotonic_now() + session.settings.lock_timeout.unwrap_or(COPY_LOCK_TIMEOUT);
         loop {

@@ -15,6 +15,8 @@ use crate::verify::Input;
 pub(crate) struct ClusterArguments<'a> {
     pub(super) name: Option<&'a str>,
     pub(super) file: Option<&'a Path>,
+    /// The saved plan of `up --plan`, which takes the place of the file.
+    pub(super) plan: Option<&'a Path>,
     pub(super) layout: LayoutOptions,
     pub(super) scope: ProviderScope,
     /// Whether the cluster need not exist yet.
@@ -48,6 +50,10 @@ impl<'a> ClusterArguments<'a> {
     /// The arguments of a command that exists only for AWS.
     pub(crate) fn in_aws(name: Option<&'a str>, file: Option<&'a Path>) -> Self {
         Self { name, file, scope: ProviderScope::Only(Provider::Aws), ..Self::default() }
+    }
+
+    pub(crate) fn with_saved_plan(self, plan: Option<&'a Path>) -> Self {
+        Self { plan, ..self }
     }
 
     /// Allows a cluster that does not exist yet.

@@ -12,28 +12,21 @@ use crate::exit_code::Exit;
 use crate::lifecycle::health::remote;
 use crate::lifecycle::layout::Provider;
 use crate::lifecycle::options::{
-    AdoptOptions, DownOptions, PlanOptions, ShareOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
+    AdoptOptions, DownOptions, ShareOptions, TerraformOptions, TerraformStep, ToolOptions, UpOptions,
 };
+use crate::lifecycle::plan::ClusterPlan;
+use crate::lifecycle::up_report::{UpOutcome, with_end_event};
 use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::{aws, hosts, local};
 
-const NO_SAVED_PLANS_HINT: &str = "for other clusters, up makes a new plan each time";
-
-/// Shows what [`up`] would do.
-pub(crate) async fn plan(session: &Session, target: &Target, options: &PlanOptions) -> Result<Exit, CommandError> {
-    let provider = target.provider()?;
-    check_node_settings(session, target)?;
-    warn_of_unused_settings(session, target);
-    let aws_only = [
-        (options.out.is_some(), "--out", NO_SAVED_PLANS_HINT),
-        (options.skip_preflight, "--skip-preflight", "leave it out"),
-    ];
-    refuse_foreign_options(provider, &options.tools, &aws_only)?;
+/// Returns the provider's part of what [`up`] would do.
+pub(crate) async fn plan(session: &Session, target: &Target, options: &UpOptions) -> Result<ClusterPlan, CommandError> {
+    let (session, provider) = prepare_up(session, target, options)?;
     match provider {
-        Provider::Local => local::plan(session, &target.request).await,
-        Provider::Hosts => hosts::plan(session, &target.request, options).await,
-        Provider::Aws => aws::plan(session, &target.request, options).await,
+        Provider::Local => local::plan(&session, &target.request, options).await,
+        Provider::Hosts => hosts::plan(&session, &target.request, options).await,
+        Provider::Aws => aws::plan(&session, &target.request, options).await,
     }
 }
 
@@ -51,17 +44,43 @@ pub(crate) async fn terraform(
     target: &Target,
     options: &TerraformOptions,
 ) -> Result<Exit, CommandError> {
-    if matches!(
-        options.step,
-        TerraformStep::Variables { .. } | TerraformStep::Plan { .. } | TerraformStep::Apply { .. }
-    ) {
+    if matches!(options.step, TerraformStep::Variables { .. }) {
         warn_of_unused_settings(session, target);
     }
     aws::terraform(session, &target.request, options).await
 }
 
-/// Creates, repairs or changes a cluster. After an interruption a second call resumes.
-pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) -> Result<Exit, CommandError> {
+/// Runs the provider's part of `cluster up`. After an interruption a second call resumes.
+pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) -> Result<UpOutcome, CommandError> {
+    let (session, provider) = prepare_up(session, target, options)?;
+    let result = match provider {
+        Provider::Local => local::up(&session, &target.request, options).await,
+        Provider::Hosts => hosts::up(&session, &target.request, options).await,
+        Provider::Aws => aws::up(&session, &target.request, options).await,
+    };
+    match result {
+        Err(error) if options.keep_context => Err(session.ui.caller.repeat_for_up(error, "--keep-context")),
+        result => result,
+    }
+}
+
+/// Runs `cluster up --repair-only`, which only AWS has.
+pub(crate) async fn repair(session: &Session, target: &Target, options: &UpOptions) -> Result<Exit, CommandError> {
+    let (session, _) = prepare_up(session, target, options)?;
+    aws::repair(&session, &target.request, options).await
+}
+
+/// Runs `plan` or `up`, and ends the events that only a cluster in AWS prints with `-o jsonl`.
+pub(crate) async fn with_provider_end_event(
+    session: &Session,
+    target: &Target,
+    command: impl Future<Output = Result<Exit, CommandError>>,
+) -> Result<Exit, CommandError> {
+    if target.provider()? == Provider::Aws { with_end_event(session, command).await } else { command.await }
+}
+
+/// Checks the options of `up` or of its dry run, and returns the session for the provider.
+fn prepare_up(session: &Session, target: &Target, options: &UpOptions) -> Result<(Session, Provider), CommandError> {
     let mut session = session.clone();
     session.settings.keep_context = options.keep_context;
     session.accepts_risk = options.accept_risk;
@@ -77,27 +96,20 @@ pub(crate) async fn up(session: &Session, target: &Target, options: &UpOptions) 
         ClusterDir::ensure_dir(&session.settings.state_dir)?;
     }
 
+    let restarts_nodes =
+        target.request.file.as_ref().is_some_and(|file| file.node_settings.is_some() || file.version.is_some());
     let aws_only = [
-        (options.plan.is_some(), "--plan", NO_SAVED_PLANS_HINT),
         (!options.replacements.instances.is_empty(), "--replace-instance", "leave it out"),
         (!options.replacements.volumes.is_empty(), "--replace-volume", "leave it out"),
         (options.replacements.refresh_image, "--refresh-image", "leave it out"),
+        (options.replacements.install_jobs, "--install-jobs", "leave it out"),
         (options.repair_only, "--repair-only", "give the cluster's file with -f, or leave it out"),
-        (options.accept_outage && target.request.node_settings().is_none(), "--accept-outage of up", "leave it out"),
+        (options.accept_outage && !restarts_nodes, "--accept-outage of up", "leave it out"),
         (options.skip_preflight, "--skip-preflight", "leave it out"),
     ];
     refuse_foreign_options(provider, &options.tools, &aws_only)?;
     require_admin_token(&session, target)?;
-
-    let result = match provider {
-        Provider::Local => local::up(&session, &target.request, options).await,
-        Provider::Hosts => hosts::up(&session, &target.request, options).await,
-        Provider::Aws => aws::up(&session, &target.request, options).await,
-    };
-    match result {
-        Err(error) if options.keep_context => Err(session.ui.caller.repeat_for_up(error, "--keep-context")),
-        result => result,
-    }
+    Ok((session, provider))
 }
 
 /// Returns the name of the cluster that [`up`] builds, and a session for restoring a backup into it.

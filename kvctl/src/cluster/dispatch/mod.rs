@@ -3,12 +3,14 @@
 //! `target` resolves a command's `arguments` to one cluster, and `selection` keeps the session on it. `inspect` and
 //! `unused_input` check it.
 //! `lifecycle` and `operations` route each operation to its provider. `handle` is an existing cluster of any provider,
+//! `declared` reads what the keys `tokens` and `version` are compared with,
 //! `catalog` visits all known clusters, and `template` makes the first specification. A new provider is a directory
 //! beside `local`, and an arm in each match here.
 
 mod arguments;
 mod catalog;
 mod dashboard;
+mod declared;
 mod handle;
 mod inspect;
 mod lifecycle;
@@ -23,9 +25,12 @@ mod unused_input;
 pub(crate) use arguments::ClusterArguments;
 pub(crate) use catalog::{list, list_with_provider, rebuild_context, run_doctor_checks};
 pub(crate) use dashboard::DashboardManager;
+pub(crate) use declared::{fetch_existence, fetch_state_for_declarations, find_kvnode, recorded_tokens};
 pub(crate) use handle::{ClusterHandle, ClusterNode, CredentialChange, SyncedCluster, refresh_credentials};
 pub(crate) use inspect::{cluster_dir, find_lock_holder, warn_of_unfinished};
-pub(crate) use lifecycle::{adopt, down, plan, restore_session, share, specification, status, terraform, up};
+pub(crate) use lifecycle::{
+    adopt, down, plan, repair, restore_session, share, specification, status, terraform, up, with_provider_end_event,
+};
 pub(crate) use operations::{
     drill, local_node_processes, logs, open_prometheus, open_ssh_tunnels, open_tunnels, recorded_settings,
     rolling_restart, shell, unprotect, verify, with_ring_lock, with_ring_lock_if_free,

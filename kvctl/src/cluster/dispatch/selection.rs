@@ -29,7 +29,7 @@ pub(crate) fn select_target(
     }
 
     session.ui.caller.set_selection(selection);
-    if let Some(file) = &request.file {
+    if let Some(file) = request.file.as_ref().filter(|_| target.saved_plan().is_none()) {
         session.ui.caller.set_spec_option(("file", file.argument()));
     } else if let Some(provider) = request.layout.provider {
         session.ui.caller.set_spec_option(("provider", provider.name().to_owned()));

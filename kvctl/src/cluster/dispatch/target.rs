@@ -13,7 +13,8 @@ use crate::context::selection::{
 };
 use crate::context::{ClusterContext, Contexts};
 use crate::error::CommandError;
-use crate::lifecycle::layout::Provider;
+use crate::lifecycle::layout::{LayoutOptions, Provider};
+use crate::lifecycle::plan::SavedPlan;
 use crate::lifecycle::request::ClusterRequest;
 use crate::lifecycle::spec_file::{SpecFile, described_cluster};
 use crate::session::{Session, api_only_error};
@@ -27,6 +28,8 @@ pub(crate) struct Target {
     has_endpoint_flag: bool,
     /// The file of `token apply`, unless it has selected a managed cluster and so is part of the request.
     token_file: Option<Box<SpecFile>>,
+    /// The plan of `up --plan`. The request has its input as the file.
+    saved_plan: Option<Box<SavedPlan>>,
 }
 
 /// How this machine knows a target.
@@ -52,6 +55,14 @@ impl Target {
     ) -> Result<(Self, Selection), CommandError> {
         // The file may be a pipe from a slow program that runs kvctl itself, so the contexts are read afterwards.
         let mut file = arguments.file.map(SpecFile::read).transpose()?.map(Box::new);
+        let mut layout = arguments.layout.clone();
+        let saved_plan = arguments.plan.map(SavedPlan::read).transpose()?.map(Box::new);
+        if let Some(saved) = &saved_plan {
+            file = Some(Box::new(saved.to_file(file.as_deref(), &layout)?));
+            // The saved specification has the other flags applied.
+            layout = LayoutOptions { provider: layout.provider, ..LayoutOptions::default() };
+        }
+
         let contexts = Contexts::load(&session.settings.state_dir)?;
         let aws = SavedAwsClusters(AwsClusterDirs::load(session, &contexts));
         let describes_cluster =
@@ -78,9 +89,13 @@ impl Target {
             (ClusterRequest::recorded(&label), Location::ApiOnly(Box::new(context)))
         };
         let token_file = file.take_if(|_| described.is_none() || selection.provider.is_none());
-        let request = ClusterRequest { file, layout: arguments.layout.clone(), ..request };
+        let request = ClusterRequest { file, layout, ..request };
         let has_endpoint_flag = input.has_endpoint_flag;
-        Ok((Self { request, source: selection.source, location, has_endpoint_flag, token_file }, selection))
+        Ok((Self { request, source: selection.source, location, has_endpoint_flag, token_file, saved_plan }, selection))
+    }
+
+    pub(crate) fn saved_plan(&self) -> Option<&SavedPlan> {
+        self.saved_plan.as_deref()
     }
 
     /// Returns the file that `-f` names.

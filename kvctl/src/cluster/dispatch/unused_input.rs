@@ -23,15 +23,7 @@ const TOKEN_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Warns of settings that a command that plans or applies them will not use.
 pub(super) fn warn_of_unused_settings(session: &Session, target: &Target) {
     if let Some(file) = &target.request.file {
-        if file.overrides_nodes_per_zone() {
-            session.ui.warn(format!(
-                "warning: `nodes_per_zone` in {} has no effect, because every zone sets `nodes`; change or remove those",
-                file.name()
-            ));
-        }
-        for warning in file.policy_warnings() {
-            session.ui.warn(format!("warning: {}: {warning}", file.name()));
-        }
+        file.unused_settings_warnings().iter().for_each(|warning| session.ui.warn(format!("warning: {warning}")));
     } else if let Some(reason) = describe_unused_file(session, target) {
         session
             .ui

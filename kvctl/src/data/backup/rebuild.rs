@@ -17,19 +17,28 @@ use crate::data::bulk;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::{ApiAccess, UpOptions};
+use crate::lifecycle::plan::{Action, Change, ClusterPlan, Subject};
 use crate::lifecycle::unfinished::Unfinished;
+use crate::lifecycle::up_report::UpOutcome;
 use crate::session::Session;
 use crate::state::{restore_note, secrets};
 use crate::ui::{OutputMode, pluralize};
 
-/// Verifies the backup at `source`, runs `cluster up`, and loads the backup. `identities` are private key files.
-pub(crate) async fn run(
+/// A backup that has been chosen and verified for `up --restore-from`.
+pub(crate) struct Rebuild {
+    cluster: String,
+    session: Session,
+    options: RestoreOptions,
+    backup: PreparedBackup,
+}
+
+/// Verifies the backup at `source`. `identities` are private key files.
+pub(crate) async fn prepare(
     session: &Session,
     target: &Target,
-    up: &UpOptions,
     source: &Path,
     identities: &[PathBuf],
-) -> Result<Exit, CommandError> {
+) -> Result<Rebuild, CommandError> {
     let (cluster, mut restore_session) = dispatch::restore_session(session, target)?;
     // Standard output belongs to the report of `up`.
     restore_session.settings.output = OutputMode::Table;
@@ -46,21 +55,42 @@ pub(crate) async fn run(
     };
     let backup = prepare_backup(&restore_session, &options, &cluster).await?;
 
+    session.ui.note(format!(
+        "restores {}: {}",
+        quote_absolute(Path::new(&backup.verified.location)),
+        backup.verified.summary()
+    ));
+    Ok(Rebuild { cluster, session: restore_session, options, backup })
+}
+
+impl Rebuild {
+    /// The restore is a pending change even if the cluster has no other.
+    pub(crate) fn to_plan(&self) -> ClusterPlan {
+        let restore = Change::new(Subject::Data, Action::Create, "the keys of the backup");
+        let mut plan = ClusterPlan::default();
+        plan.add(restore.with_detail(&self.backup.verified.location));
+        plan
+    }
+}
+
+/// Runs the provider's part of `cluster up`, and loads the backup.
+pub(crate) async fn run(
+    session: &Session,
+    target: &Target,
+    up: &UpOptions,
+    rebuild: Rebuild,
+) -> Result<UpOutcome, CommandError> {
+    let Rebuild { cluster, session: restore_session, options, backup } = rebuild;
     let file = quote_absolute(Path::new(&backup.verified.location));
-    session.ui.note(format!("restores {file}: {}", backup.verified.summary()));
 
     // Without these options, a suggested `up` would leave the cluster empty.
     let identity_flags: String =
-        identities.iter().map(|path| [" --identity ", &quote_absolute(path)].concat()).collect();
+        options.identities.iter().map(|path| [" --identity ", &quote_absolute(path)].concat()).collect();
     let restore_flags = format!("--restore-from {file}{identity_flags}");
     let command = format!("kvctl cluster up {restore_flags}");
-    let up_session = if up.dry_run { session } else { &closed::restoring_session(session, command.clone()) };
+    let up_session = &closed::restoring_session(session, command.clone());
     let up_result = Box::pin(dispatch::up(up_session, target, up)).await;
-    let up_exit = up_result.map_err(|error| session.ui.caller.repeat_for_up(error, &restore_flags))?;
-    if up.dry_run {
-        // The restore is a pending change even if `up` has none.
-        return Ok(if up_exit == Exit::Ok { Exit::Findings } else { up_exit });
-    }
+    let outcome = up_result.map_err(|error| session.ui.caller.repeat_for_up(error, &restore_flags))?;
 
     // `up` may have switched Ctrl-C to a graceful stop, which the restore would not notice before its first write.
     session.interruption.end_at_once();
@@ -76,7 +106,7 @@ pub(crate) async fn run(
         Err(error) => return Err(closed::add_advice(error, &command)),
     };
     restore_note::remove(&dispatch::cluster_dir(session, target)?);
-    Ok(if restore_exit == Exit::Ok { up_exit } else { restore_exit })
+    Ok(if restore_exit == Exit::Ok { outcome } else { outcome.with_exit(restore_exit) })
 }
 
 /// Runs `cluster up` without a restore. If an earlier one has left the cluster closed, `--start-empty` opens it, and
@@ -85,14 +115,14 @@ pub(crate) async fn run_without_restore(
     session: &Session,
     target: &Target,
     up: &UpOptions,
-) -> Result<Exit, CommandError> {
-    let exit = Box::pin(dispatch::up(session, target, up)).await?;
-    let Ok(dir) = dispatch::cluster_dir(session, target) else { return Ok(exit) };
+) -> Result<UpOutcome, CommandError> {
+    let outcome = Box::pin(dispatch::up(session, target, up)).await?;
+    let Ok(dir) = dispatch::cluster_dir(session, target) else { return Ok(outcome) };
     let unfinished = Unfinished::load(&dir);
     let command = unfinished.restore_command();
     let may_be_closed = command.is_some() || (up.start_empty && secrets::has_closed_start_mark(&dir));
-    if !may_be_closed || up.dry_run || up.repair_only {
-        return Ok(exit);
+    if !may_be_closed {
+        return Ok(outcome);
     }
 
     let (cluster, cluster_session) = dispatch::restore_session(session, target)?;
@@ -106,7 +136,7 @@ pub(crate) async fn run_without_restore(
         return Err(closed::add_advice(CommandError::new(Exit::Partial, message), command));
     }
     restore_note::remove(&dir);
-    Ok(exit)
+    Ok(outcome)
 }
 
 /// Quotes a path or a URL for a command that may be run from another directory.

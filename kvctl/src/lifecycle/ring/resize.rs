@@ -21,6 +21,7 @@ use super::receivers::{self, ReceiverObstacle};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::health;
+use crate::lifecycle::plan::{Action, Change, ClusterPlan, Consent, HazardKind, Subject};
 use crate::nodes::clients::NodeClients;
 use crate::nodes::forecast::{ForecastOptions, predict_ring_change};
 use crate::roll::releases;
@@ -261,6 +262,32 @@ impl ResizePlan {
             )?;
         }
         Ok(())
+    }
+
+    /// Adds the nodes that join the ring and those that are deleted to `plan`. Their lines are this value's `Display`.
+    pub(crate) fn add_to(&self, plan: &mut ClusterPlan) {
+        for node in &self.add {
+            let join = Change::new(Subject::Node, Action::Start, node).with_detail("it joins the ring");
+            plan.changes
+                .retain(|other| (other.subject, other.action, &other.name) != (join.subject, join.action, node));
+            plan.changes.push(join);
+        }
+        self.stop.iter().for_each(|node| plan.add_retirement(node));
+        self.add_obstacles_to(plan);
+    }
+
+    /// Adds the unfinished rebalance, and what keeps `up` from changing the ring.
+    pub(crate) fn add_obstacles_to(&self, plan: &mut ClusterPlan) {
+        if self.under_way {
+            plan.changes.push(Change::new(Subject::Node, Action::Finish, "the rebalance"));
+        }
+        if let Some(reason) = &self.impossible {
+            plan.add_pending_blocker(reason);
+        }
+        if !self.obstacles.is_empty() {
+            plan.add_hazard(HazardKind::Outage, obstacles_error(&self.obstacles).message());
+            plan.needs.insert(Consent::Risk);
+        }
     }
 
     /// Whether the ring is as desired and no node is left to stop.

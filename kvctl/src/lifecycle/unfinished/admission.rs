@@ -87,7 +87,7 @@ pub(crate) fn admit_roll(
         _ if options.dry_run => Operation::Preview,
         _ if options.abandon => Operation::Abandon,
         _ if options.resume => Operation::Resume,
-        RollPurpose::RollingRestart => Operation::Restart,
+        RollPurpose::RollingRestart | RollPurpose::Upgrade => Operation::Restart,
         RollPurpose::NodeStop => Operation::StopNode,
         RollPurpose::NodeStart => Operation::StartNode,
         _ => Operation::RollSettings,

@@ -40,6 +40,8 @@ use crate::state::ClusterDir;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RollPurpose {
     RollingRestart,
+    /// `cluster up` rolls out the release that `version` names. It prints its own result, but holds no lock meanwhile.
+    Upgrade,
     /// `cluster up` rolls out `node_settings`. It prints its own result, so a roll that stops is an error. With
     /// `resume`, it finishes only the current batch, because the settings may have changed since.
     NodeSettings,
@@ -54,7 +56,7 @@ pub(crate) enum RollPurpose {
 impl RollPurpose {
     const fn goal(self) -> RollGoal {
         match self {
-            Self::RollingRestart | Self::NodeSettings | Self::SettingsOfUnready => RollGoal::Restart,
+            Self::RollingRestart | Self::Upgrade | Self::NodeSettings | Self::SettingsOfUnready => RollGoal::Restart,
             Self::SettingsOfStopped => RollGoal::StartChanged,
             Self::NodeStop => RollGoal::Stop,
             Self::NodeStart => RollGoal::Start,

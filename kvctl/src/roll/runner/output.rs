@@ -126,8 +126,9 @@ pub(super) fn print_result(
         }
         _ => (verdict, render_result(options, journal, machine.tally(), outcome, seconds)),
     };
-    if purpose.is_part_of_up() {
+    if purpose.is_part_of_up() || purpose == RollPurpose::Upgrade {
         let message = match purpose {
+            RollPurpose::Upgrade => format!("not all nodes are upgraded\n{}", text.replace(INDENTED_NEWLINE, "\n")),
             RollPurpose::SettingsOfUnready => format!("node_settings have not cured the unready nodes: {outcome}"),
             RollPurpose::SettingsOfStopped => format!("stopped nodes keep their recorded settings for now: {outcome}"),
             _ => format!("node_settings are not applied to all nodes\n{}", text.replace(INDENTED_NEWLINE, "\n")),

@@ -5,8 +5,10 @@
 pub(crate) mod cluster;
 mod existing_vpc;
 pub(crate) mod foresight;
+pub(crate) mod plan_rule;
 pub(crate) mod repair;
 pub(crate) mod schedule;
+mod workflow;
 
 use serde_json::{Value, json};
 

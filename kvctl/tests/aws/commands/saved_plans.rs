@@ -24,10 +24,8 @@ fn set_log_retention(bed: &AwsTestBed, days: u32) {
 #[test]
 fn saved_plan_applies_exactly_its_steps() {
     let Some(bed) = AwsTestBed::start() else { return };
-    bed.kvctl(SAVE_PLAN).exits(10);
-    let text = std::fs::read_to_string(bed.file("plan.json")).expect("it was written");
-    let plan: Value = serde_json::from_str(&text).expect("a document");
-    let steps = plan["steps"].as_array().expect("steps");
+    let plan: Value = serde_json::from_str(&bed.kvctl(&format!("{SAVE_PLAN} -o json")).exits(10).stdout).expect("JSON");
+    let steps = plan["plan"]["steps"].as_array().expect("steps");
     let planned: BTreeSet<String> = steps.iter().map(|step| format_resource_key(&step["key"])).collect();
     let run = bed.kvctl(APPLY_PLAN);
     run.exits(0);
@@ -50,7 +48,8 @@ fn stale_saved_plan_is_refused() {
     run_expecting_refusal(&bed, APPLY_PLAN, Vec::new(), 13, &["plan again", "nothing was changed"]);
     bed.kvctl(SAVE_PLAN).exits(10);
     bed.kvctl(APPLY_PLAN).exits(0);
-    // Applying the plan has made it stale.
+    // A plan that has been applied does not repair the same drift again.
+    set_log_retention(&bed, 3);
     run_expecting_refusal(&bed, APPLY_PLAN, Vec::new(), 13, &["plan again"]);
 }
 
@@ -65,15 +64,7 @@ fn invalid_or_foreign_plan_file_is_refused() {
         (Some(other.as_str()), 2, "kvstore-prod"),
         (Some("{}"), 2, "is not a saved plan"),
         (Some("not a plan"), 2, "is not a saved plan"),
-        (
-            Some(
-                text.replacen("\"format\":1", "\"format\":99", 1)
-                    .replacen("\"format\": 1", "\"format\": 99", 1)
-                    .as_str(),
-            ),
-            2,
-            "format",
-        ),
+        (Some(text.replacen("\"format\": 2", "\"format\": 1", 1).as_str()), 2, "has format 1"),
         (None, 2, "--out FILE"),
     ] {
         match content {

@@ -91,7 +91,7 @@ fn up_finds_the_printed_aws_specification_unchanged() {
     let printed = bed.kvctl("cluster spec").exits(0).stdout.clone();
     fs::write(bed.file("printed.yaml"), &printed).expect("written");
     let run = bed.kvctl_with("cluster up -f printed.yaml", Vec::new(), 0);
-    assert_eq!(bed.proxy.changes_besides_jobs(), [""; 0], "{}", run.exits(0));
+    assert_eq!(bed.proxy.changing_actions(), [""; 0], "{}", run.exits(0));
 
     // Another machine needs only a file that identifies the cluster.
     bed.delete_state();

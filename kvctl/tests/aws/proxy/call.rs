@@ -17,8 +17,10 @@ pub(crate) struct RecordedCall {
     pub(crate) form: String,
     /// Whether the call may change anything. Dry runs do not.
     pub(crate) mutating: bool,
-    /// Whether the call runs the script of the nodes' jobs, or writes the shared state, which has the lock for that.
-    pub(crate) may_check_jobs: bool,
+    /// Whether the call runs the script of the nodes' jobs.
+    pub(crate) installs_jobs: bool,
+    /// Whether the call is for the summary of the cluster's state.
+    pub(crate) is_of_summary: bool,
     /// Arrival and completion times, in microseconds since the proxy was started or reset.
     pub(crate) began: u64,
     pub(crate) ended: Option<u64>,
@@ -99,12 +101,8 @@ pub(crate) fn is_mutating(request: &ProxyRequest, action: &str) -> bool {
     !["Describe", "Get", "List", "Filter", "Lookup"].iter().any(|prefix| action.starts_with(prefix))
 }
 
-pub(crate) fn may_check_jobs(request: &ProxyRequest, action: &str) -> bool {
-    match action {
-        "SendCommand" => String::from_utf8_lossy(&request.body).contains("KVCTL_SHA256"),
-        "PUT object" => request.target.starts_with("/kvstore-dev-state-"),
-        _ => false,
-    }
+pub(crate) fn installs_jobs(request: &ProxyRequest, action: &str) -> bool {
+    action == "SendCommand" && String::from_utf8_lossy(&request.body).contains("KVCTL_SHA256")
 }
 
 /// Builds an error response in the format of the request's service.

@@ -109,9 +109,9 @@ impl FaultProxy {
         self.calls().into_iter().filter(|call| call.mutating).collect()
     }
 
-    /// Returns the actions of [`Self::changes`], except those with which every `up` restores the nodes' backup timers.
-    pub(crate) fn changes_besides_jobs(&self) -> Vec<String> {
-        self.changes().into_iter().filter(|call| !call.may_check_jobs).map(|call| call.action).collect()
+    /// Returns the actions of [`Self::changes`].
+    pub(crate) fn changing_actions(&self) -> Vec<String> {
+        self.changes().into_iter().map(|call| call.action).collect()
     }
 
     /// Returns how often each rule fired, in rule order.
@@ -156,7 +156,8 @@ impl ProxyShared {
         let call = RecordedCall {
             index,
             mutating: call::is_mutating(request, &action),
-            may_check_jobs: call::may_check_jobs(request, &action),
+            installs_jobs: call::installs_jobs(request, &action),
+            is_of_summary: request.target.contains("state.json.summary"),
             action,
             access_key: call::access_key(request),
             region: call::region(request),

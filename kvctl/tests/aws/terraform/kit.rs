@@ -113,7 +113,7 @@ impl TerraformTestBed {
 
     /// Returns the mutating actions, except object writes and deletes, which the state and its lock need.
     pub(crate) fn changes(&self) -> Vec<String> {
-        let changes = self.bed.proxy.changes_besides_jobs().into_iter();
+        let changes = self.bed.proxy.changing_actions().into_iter();
         changes.filter(|action| !matches!(action.as_str(), "PUT object" | "DELETE object")).collect()
     }
 

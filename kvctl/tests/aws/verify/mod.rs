@@ -152,7 +152,7 @@ fn missing_cluster_bad_credentials_and_bad_flags_set_exit_code() {
         ("verify --provider local --from live", "--provider conflict"),
         ("verify --watch --from snapshot wrong.json", "--watch needs a live or local cluster"),
         ("verify --watch --provider aws -o json", "--watch needs a line-based output format"),
-        ("cluster list -o sarif", "only kvctl verify supports the formats"),
+        ("cluster list -o sarif", "only kvctl verify supports sarif"),
     ] {
         check(line, Vec::new(), 2, message);
         assert_eq!(bed.proxy.calls().len(), 0, "{line} asks nobody");

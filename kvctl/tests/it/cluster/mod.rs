@@ -29,6 +29,7 @@ mod old_nodes;
 mod operations;
 mod page;
 mod pasted_commands;
+mod plans;
 mod reclaim;
 mod recover;
 mod recovery;

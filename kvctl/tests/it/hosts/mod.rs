@@ -5,6 +5,7 @@
 
 mod access;
 mod credentials;
+mod plans;
 mod playbooks;
 mod volumes;
 

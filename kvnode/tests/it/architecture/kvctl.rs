@@ -71,6 +71,7 @@ const KVCTL: ImportRules = &[
             "roll",
             "session",
             "state",
+            "tools::digest",
             "ui",
             "verify",
         ],
@@ -85,7 +86,9 @@ const KVCTL: ImportRules = &[
             "exit_code",
             "lifecycle::health::check",
             "lifecycle::options",
+            "lifecycle::plan",
             "lifecycle::unfinished",
+            "lifecycle::up_report",
             "platform",
             "proc_files",
             "session",
@@ -152,7 +155,12 @@ const BELOW_PROVIDERS: &[&str] = &[
 ];
 
 /// The modules of `cluster` reach the providers through `dispatch`, which imports none of them back.
-const CLUSTER: ImportRules = &[("machine_checks", &[]), ("dispatch", &["machine_checks"]), ("*", &["dispatch"])];
+const CLUSTER: ImportRules = &[
+    ("machine_checks", &[]),
+    ("dispatch", &["machine_checks"]),
+    ("change", &["dispatch", "credentials"]),
+    ("*", &["dispatch"]),
+];
 
 /// The modules of `aws` from the lowest to the highest.
 const AWS: ImportRules = &[
@@ -165,7 +173,7 @@ const AWS: ImportRules = &[
     ("nodes", &["target", "control", "account", "state"]),
     ("resources", &["control", "account", "state", "nodes"]),
     ("change", &["target", "control", "account", "state", "nodes", "resources"]),
-    ("observation", &["account", "state", "nodes", "resources", "change"]),
+    ("observation", &["target", "account", "state", "nodes", "resources", "change"]),
     ("safeguards", &["account", "state", "nodes", "resources"]),
     (
         "engine",
@@ -185,6 +193,7 @@ const AWS: ImportRules = &[
     ("status", &["account", "state", "nodes", "resources", "safeguards"]),
     ("verify", &["account", "state", "resources", "safeguards"]),
     ("list", &["target", "account"]),
+    ("declared", &["control", "account", "state"]),
     ("rolling_restart", &["target", "account", "state", "nodes"]),
     (
         "up",

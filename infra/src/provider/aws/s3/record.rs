@@ -1,6 +1,6 @@
-//! The S3 object that holds a cluster's state and lock, and the bucket around it.
+//! The S3 object that holds a cluster's state and lock, the summary beside it, and the bucket around them.
 //!
-//! The content is opaque here. Every write is conditional on the version that the writer has read. The bucket is in no
+//! The content is opaque here. Every write of the state is conditional on the version that the writer has read. The bucket is in no
 //! plan, because it must exist before a plan's first step and outlive `down`.
 
 use aws_sdk_s3::primitives::ByteStream;
@@ -12,6 +12,8 @@ use crate::provider::aws::ec2::tags::incomplete_response;
 use crate::provider::{CloudFailure, FailureClass};
 
 const KEY: &str = "state.json";
+/// It begins with [`KEY`], so that every release deletes it together with the state.
+const SUMMARY_KEY: &str = "state.json.summary";
 const GET: &str = "s3:GetObject";
 const PUT: &str = "s3:PutObject";
 /// Size limit of the object, several times what the maximum numbers of nodes and tokens need.
@@ -48,7 +50,27 @@ impl RecordStore {
     /// # Errors
     /// The read failed, or the object is too large.
     pub async fn read(&self, clients: &AwsClients) -> Result<StoredRecord, CloudFailure> {
-        let get = clients.s3.get_object().bucket(&self.bucket.name).key(KEY).expected_bucket_owner(&self.account);
+        self.read_key(clients, KEY).await
+    }
+
+    /// Reads the summary, which describes the secrets to roles that may not read them.
+    ///
+    /// # Errors
+    /// See [`RecordStore::read`].
+    pub async fn read_summary(&self, clients: &AwsClients) -> Result<StoredRecord, CloudFailure> {
+        self.read_key(clients, SUMMARY_KEY).await
+    }
+
+    /// # Errors
+    /// The call failed, and may have been applied.
+    pub async fn write_summary(&self, clients: &AwsClients, bytes: &[u8]) -> Result<(), CloudFailure> {
+        let put = || clients.s3.put_object().bucket(&self.bucket.name).key(SUMMARY_KEY);
+        let call = || put().expected_bucket_owner(&self.account).body(ByteStream::from(bytes.to_vec())).send();
+        clients.call_idempotent(PUT, call).await.map(drop)
+    }
+
+    async fn read_key(&self, clients: &AwsClients, key: &str) -> Result<StoredRecord, CloudFailure> {
+        let get = clients.s3.get_object().bucket(&self.bucket.name).key(key).expected_bucket_owner(&self.account);
         let response = match clients.read(GET, || get.clone().send()).await {
             Err(failure) if failure.code == "NoSuchBucket" => return Ok(StoredRecord::NoBucket),
             Err(failure) if failure.code == "NoSuchKey" => return Ok(StoredRecord::NoObject),

@@ -14,7 +14,6 @@ use super::DEFAULT_TIMEOUT;
 use crate::aws::account::connection::AwsConnection;
 use crate::aws::account::failure::CommandStage;
 use crate::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
-use crate::aws::resources::overview::print_result;
 use crate::aws::resources::progress::pluralize_kind;
 use crate::aws::resources::remains::Remains;
 use crate::aws::resources::short_plan;
@@ -116,7 +115,7 @@ impl RemovalProposal for Plan {
         if is_short && !self.steps.is_empty() && self.blockers.is_empty() {
             text.push_str(&short_plan::applying_command());
         }
-        print_result(session, self, |ui| ui.text(text))
+        session.print_result(self, |ui| ui.text(text))
     }
 
     fn print_report(&self, session: &Session, summary: DownSummary<'_>) -> Result<(), CommandError> {
@@ -131,7 +130,7 @@ impl RemovalProposal for Plan {
             calls,
             seconds,
         };
-        print_result(session, &document, |ui| ui.outcome(render_report(&document)))
+        session.print_result(&document, |ui| ui.outcome(render_report(&document)))
     }
 }
 

@@ -1,10 +1,7 @@
-//! `cluster plan` in AWS: the steps of `up`, the requests that AWS would refuse, and the cost.
+//! The plan of the SDK engine: the steps of `up`, the requests that AWS would refuse, and the cost.
 //!
-//! Nothing is changed. `--out` saves the plan for `up --plan`.
+//! Nothing is changed.
 
-use std::path::Path;
-
-use certificates::write_private;
 use infra::plan::{NewPublicAccess, Outage, Plan, PlanStep, StepAction};
 use infra::pricing::{self, CostEstimate};
 use infra::provider::aws::PreflightReport;
@@ -13,28 +10,28 @@ use serde::Serialize;
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::failure;
 use crate::aws::change::NodeChangePreview;
+use crate::aws::engine::changes;
 use crate::aws::observation::PendingChange;
 use crate::aws::resources::observe::ObservedPlan;
-use crate::aws::resources::overview::{self, print_result};
 use crate::aws::resources::progress::pluralize_kind;
-use crate::aws::resources::{preflight, short_plan};
+use crate::aws::resources::{overview, preflight, short_plan};
 use crate::aws::safeguards::lost_data;
 use crate::aws::state::StatePlan;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
+use crate::lifecycle::plan::{ClusterPlan, Subject, Unknown};
 use crate::roll::settings::SettingsPlan;
 use crate::session::Session;
-use crate::ui::{Stream, Tone};
+use crate::ui::Stream;
 
-/// The JSON output of a plan.
+/// The JSON fields that only this engine's plan has.
 #[derive(Serialize)]
 struct AwsPlanReport<'a> {
     cluster: &'a str,
     account: &'a str,
     region: &'a str,
-    verdict: PlanVerdict,
     read_at: &'a str,
     calls: usize,
     preflight: Option<&'a PreflightReport>,
@@ -46,38 +43,45 @@ struct AwsPlanReport<'a> {
     openings: Vec<NewPublicAccess>,
     #[serde(skip_serializing_if = "SettingsPlan::is_empty")]
     node_settings: &'a SettingsPlan,
-    state: StatePlan,
+    state: &'a StatePlan,
     plan: &'a Plan,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum PlanVerdict {
-    /// Everything is as desired.
-    NoChanges,
-    /// The plan has changes and can be applied.
-    Changes,
-    /// The plan has changes, but a blocker or the preflight forbids them.
-    Blocked,
-}
-
-/// Prints the plan and saves it to `out`. The exit code says whether it is incomplete, blocked, or has changes.
 pub(crate) async fn run(
     session: &Session,
     target: &AwsTarget,
     options: &UpOptions,
-    out: Option<&Path>,
-) -> Result<Exit, CommandError> {
+) -> Result<ClusterPlan, CommandError> {
     let connected = target.connect(session, options.kvnode.as_deref()).await?;
     let mut pending = PendingChange::observe(session, target, &connected, options).await?;
-    pending.run_preflight(target, &connected, options).await;
-    let ObservedPlan { observed, plan, calls, at: read_at } = &pending.resources;
+    pending.run_preflight(options).await;
 
-    let document = AwsPlanReport {
+    let mut plan = complete(&pending, session.ui.is_short(Stream::Stdout))?;
+    lost_data::add_to(&mut plan, session, target, &pending.resources.observed)?;
+    plan.listing.set_fields(&build_report(target, &connected, &pending));
+
+    if let Err(refusal) = pending.refuse_blocked(AwsEngine::Sdk) {
+        // The listing already shows the reasons.
+        plan.blockers.extend(refusal.message().lines().map(str::to_owned));
+        plan.failure_exit = Some(refusal.exit());
+    }
+    for unseen in &pending.resources.observed.unseen {
+        plan.unknown.push(Unknown { subject: Subject::Resource, why: format!("{}: {}", unseen.action, unseen.reason) });
+        plan.failure_exit = Some(Exit::Undetermined);
+    }
+    Ok(plan)
+}
+
+fn build_report<'a>(
+    target: &'a AwsTarget,
+    connected: &'a AwsConnection,
+    pending: &'a PendingChange<'_>,
+) -> AwsPlanReport<'a> {
+    let ObservedPlan { plan, calls, at: read_at, .. } = &pending.resources;
+    AwsPlanReport {
         cluster: &plan.cluster,
         account: &connected.caller.account,
         region: target.network.region(),
-        verdict: verdict(&pending),
         read_at,
         calls: *calls,
         preflight: pending.preflight.as_ref(),
@@ -86,41 +90,8 @@ pub(crate) async fn run(
         nodes: pending.nodes.preview(),
         openings: new_public_access(plan),
         node_settings: &pending.settings,
-        state: pending.state,
+        state: &pending.state,
         plan,
-    };
-    let is_short = session.ui.is_short(Stream::Stdout);
-    let mut text = render(session, target, &connected, &pending, is_short);
-    if is_short && document.verdict == PlanVerdict::Changes && out.is_none() {
-        text.push_str(&short_plan::applying_command());
-    }
-    print_result(session, &document, |ui| ui.text(text))?;
-    lost_data::warn(session, target, observed)?;
-
-    if let Some(path) = out {
-        let json = plan.to_json().map_err(|error| CommandError::failed("cannot write the plan").because(&error))?;
-        write_private(path, json.as_bytes())
-            .map_err(|error| CommandError::failed(format!("cannot write {}", path.display())).because(&error))?;
-        session.ui.note(format!("saved the plan to {}; to apply it: kvctl cluster up --plan {0}", path.display()));
-    }
-
-    let has_denied_reads = !observed.unseen.is_empty();
-    if has_denied_reads {
-        return Ok(Exit::Undetermined);
-    }
-    Ok(match pending.refuse_blocked(AwsEngine::Sdk) {
-        // The printed plan already shows the reasons, so only the exit code is needed.
-        Err(refusal) => refusal.exit(),
-        Ok(()) if document.verdict == PlanVerdict::Changes => Exit::Findings,
-        Ok(()) => Exit::Ok,
-    })
-}
-
-fn verdict(pending: &PendingChange<'_>) -> PlanVerdict {
-    match pending.refuse_blocked(AwsEngine::Sdk) {
-        Err(_) => PlanVerdict::Blocked,
-        Ok(()) if pending.resources.plan.is_empty() && pending.is_settled() => PlanVerdict::NoChanges,
-        Ok(()) => PlanVerdict::Changes,
     }
 }
 
@@ -129,53 +100,36 @@ fn new_public_access(plan: &Plan) -> Vec<NewPublicAccess> {
     plan.openings(plan)
 }
 
-fn render_headline(session: &Session, pending: &PendingChange<'_>, is_short: bool) -> String {
-    let ObservedPlan { observed, plan, calls, at } = &pending.resources;
-    let word = match verdict(pending) {
-        PlanVerdict::NoChanges => session.ui.paint(Tone::Good, "NO CHANGES"),
-        PlanVerdict::Changes => session.ui.paint(Tone::Warning, "CHANGES"),
-        PlanVerdict::Blocked => session.ui.paint(Tone::Bad, "BLOCKED"),
-    };
+/// Returns the plan of `pending` with this engine's steps. `is_short` selects the text for a terminal.
+pub(super) fn complete(pending: &PendingChange<'_>, is_short: bool) -> Result<ClusterPlan, CommandError> {
+    let ObservedPlan { observed, plan: steps, calls, at } = &pending.resources;
+    let mut plan = pending.to_plan(is_short)?;
+    plan.changes.extend(changes::of_steps(steps));
 
-    let plan_verdict = plan.verdict();
-    // An empty plan's verdict would mislead if `up` has work outside the plan, such as a ring change.
-    let is_plan_verdict_accurate = !plan.is_empty() || pending.is_settled();
-    let summary = if is_plan_verdict_accurate {
-        // The plan's verdict starts with a word of its own, which `word` replaces.
-        plan_verdict.split_once("  ").map_or(plan_verdict.as_str(), |(_, rest)| rest)
-    } else if pending.nodes.is_pending() {
-        &format!("{}: its nodes do not match the specification yet", plan.cluster)
-    } else {
-        &format!("{}: no resource changes", plan.cluster)
-    };
+    // The steps' own verdict begins with a word and the cluster's name, which the whole plan supplies.
+    let listing = &mut plan.listing;
+    steps.verdict().split_once(": ").unwrap_or_default().1.clone_into(&mut listing.summary);
+    listing.has_steps = !steps.is_empty();
+    listing.steps = render_steps(pending, is_short);
 
     let denied_reads = observed.unseen.len();
-    if is_short && denied_reads == 0 {
-        return format!("{word}  {summary}");
+    if !is_short || denied_reads > 0 {
+        let denied = if denied_reads == 0 { "no".to_owned() } else { denied_reads.to_string() };
+        listing.remark = format!("      (read {at}, {calls} calls, {denied} reads denied)");
     }
-    let denied = if denied_reads == 0 { "no".to_owned() } else { denied_reads.to_string() };
-    format!("{word}  {summary}      (read {at}, {calls} calls, {denied} reads denied)")
+    Ok(plan)
 }
 
-/// Renders the verdict, the steps, the preflight and the cost.
-pub(super) fn render(
-    session: &Session,
-    target: &AwsTarget,
-    connected: &AwsConnection,
-    pending: &PendingChange<'_>,
-    is_short: bool,
-) -> String {
+/// Renders the steps and the preflight.
+fn render_steps(pending: &PendingChange<'_>, is_short: bool) -> String {
     let plan = &pending.resources.plan;
-    let headline = render_headline(session, pending, is_short);
     let mut text = if is_short {
-        short_plan::with_verdict(&headline, &short_plan::render_steps(plan))
+        short_plan::render_steps(plan)
     } else {
         let created = plan.steps.iter().filter(|step| matches!(step.action, StepAction::Create { .. }));
-        let summary = overview::render_creations(created.map(PlanStep::kind), pluralize_kind);
-        format!("{headline}\n{summary}{}", plan.listing())
+        overview::render_creations(created.map(PlanStep::kind), pluralize_kind) + &plan.listing()
     };
 
-    text.extend(pending.nodes.outage(plan).map(|outage| format!("outage   {outage}; requires --accept-outage\n")));
     text.extend(new_public_access(plan).iter().map(|opening| format!("opens    {opening}\n")));
     if let Some(report @ PreflightReport { problems, warnings, facts, .. }) = &pending.preflight {
         text.extend(problems.iter().map(|problem| format!("refused  {}\n         {}\n", problem.what, problem.fix)));
@@ -188,17 +142,5 @@ pub(super) fn render(
     if failure::describe_other_manager(&plan.blockers).is_some() {
         text.extend(failure::switch_engine_hints(AwsEngine::Sdk).map(|line| format!("manager  {line}\n")));
     }
-
-    text.push_str(&overview::render_introduction(
-        &target.network,
-        &connected.caller.account,
-        &pending.resources.observed,
-    ));
-    text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
-    text.extend(pending.settings.lines().into_iter().map(|line| line + "\n"));
-    text.push_str(&pending.state.render(is_short));
-    if verdict(pending) != PlanVerdict::NoChanges {
-        text.push_str(&overview::render_cost(&target.network, &connected.desired));
-    }
-    text.trim_end().to_owned()
+    text
 }

@@ -1,10 +1,8 @@
 //! The SDK engine's part of `cluster up`: it applies a plan, and plans again until nothing is left.
 //!
-//! The plan that was shown is the one applied: after a prompt, or with a saved plan, AWS is observed again and a stale
-//! plan is refused.
+//! The plan that was shown is the one applied: after a prompt, AWS is observed again and a stale plan is refused.
 
 use std::cell::Cell;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -13,7 +11,6 @@ use kvnode_runtime::clock;
 use serde::Serialize;
 
 use super::DEFAULT_TIMEOUT;
-use super::plan::render;
 use super::rounds::SkippedSteps;
 use crate::aws::account::connection::AwsConnection;
 use crate::aws::account::failure::{self, CommandStage, DURING_UP, UP_COMMAND};
@@ -24,22 +21,20 @@ use crate::aws::nodes::boot::BootMonitor;
 use crate::aws::observation::PendingChange;
 use crate::aws::resources::apply::{apply_plan, apply_plan_with_wait_flag};
 use crate::aws::resources::observe::{self, ObservedPlan};
-use crate::aws::resources::overview::print_result;
 use crate::aws::resources::short_plan;
 use crate::aws::state::AwsCommand;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
+use crate::lifecycle::plan::ClusterPlan;
+use crate::lifecycle::up_report::UpOutcome;
 use crate::state::{ClusterDir, ClusterLock};
 use crate::ui::{Stream, pluralize};
-use crate::user_file;
 
 /// Maximum number of plans applied per run. The second repairs the effects of a lost response or a stale read, and the
 /// rest are a safety margin.
 const MAX_ROUNDS: u32 = 4;
-/// Size limit of a saved plan in bytes, enough for hundreds of nodes.
-const MAX_PLAN_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The JSON output of `cluster up`.
 #[derive(Serialize)]
@@ -73,7 +68,8 @@ impl<'a> SdkEngine<'a> {
     async fn converge(&self, mut plan: Plan, boots: &BootMonitor<'_>) -> Result<Plan, CommandError> {
         let AwsCommand { session, target, .. } = self.command;
         // The operator confirmed only the first plan. `--yes` covers a disruptive follow-up, unless that plan was saved.
-        let max_risk = if session.settings.yes && self.options.plan.is_none() { Risk::Disruptive } else { Risk::Safe };
+        let max_risk =
+            if session.settings.yes && self.options.review.saved.is_none() { Risk::Disruptive } else { Risk::Safe };
 
         let skipped = SkippedSteps::new(&plan, Box::pin(boots.find_stopped()).await?);
 
@@ -168,38 +164,35 @@ impl StageEngine for SdkEngine<'_> {
 }
 
 impl Engine for SdkEngine<'_> {
-    type Confirmed = Plan;
+    type Steps = Plan;
 
     fn connection(&self) -> &AwsConnection {
         &self.connected
     }
 
-    fn saved_steps(&self, current: &ObservedPlan) -> Result<Option<Plan>, CommandError> {
-        self.options.plan.as_deref().map(|path| load_saved_plan(path, current)).transpose()
+    async fn plan(&self, pending: &PendingChange<'_>) -> Result<(ClusterPlan, Plan), CommandError> {
+        let is_short = self.command.session.ui.is_short(Stream::Stderr);
+        Ok((super::plan::complete(pending, is_short)?, pending.resources.plan.clone()))
     }
 
-    /// Returns the plan that the operator has confirmed, or `None` if there is nothing to change.
-    async fn propose(&self, pending: &PendingChange<'_>) -> Result<Option<Plan>, CommandError> {
+    async fn accept(&self, pending: &PendingChange<'_>) -> Result<(), CommandError> {
         let AwsCommand { session, target, .. } = self.command;
-        let plan = &pending.resources.plan;
-        if plan.is_empty() && pending.is_settled() {
-            return Ok(None);
-        }
-
-        session.ui.note(render(session, target, &self.connected, pending, session.ui.is_short(Stream::Stderr)));
         if !session.settings.yes {
-            target.confirm_change(session)?;
             // The resources may have changed while the prompt was open.
             let observed = observe::read_resources(target, &self.connected, CommandStage::Untouched).await?;
-            plan.check(&observed).map_err(|stale| stale_plan_error(&stale))?;
+            pending.resources.plan.check(&observed).map_err(|stale| {
+                CommandError::new(Exit::Refused, stale.to_string())
+                    .hint("nothing was changed; plan again: kvctl cluster plan")
+            })?;
         }
-
-        target.ensure_secrets(pending.has_parameters())?;
-        Ok(Some(plan.clone()))
+        target.ensure_secrets(pending.has_parameters())
     }
 
     /// Applies what the stages of a node change have left of `plan`. The returned plan has notes and postponed steps.
     async fn apply(&self, plan: &Plan, stages: StagesOutcome, boots: &BootMonitor<'_>) -> Result<Plan, CommandError> {
+        if stages == StagesOutcome::NotStaged && plan.is_empty() {
+            return Ok(plan.clone());
+        }
         if stages == StagesOutcome::NotStaged {
             return self.converge(plan.clone(), boots).await;
         }
@@ -237,7 +230,7 @@ impl Engine for SdkEngine<'_> {
         if self.command.target.network.has_load_balancer() { None } else { Some(self.time_left()) }
     }
 
-    fn report(&self, summary: &UpSummary<'_>, _: Option<&Plan>, remaining: &Plan) -> Result<Exit, CommandError> {
+    fn report(&self, summary: &UpSummary<'_>, _: Option<&Plan>, remaining: &Plan) -> UpOutcome {
         let UpSummary { cluster, account, region, seconds, .. } = summary;
         let steps = self.steps_done.get();
         let calls = self.connected.cloud.clients().log().count();
@@ -251,25 +244,6 @@ impl Engine for SdkEngine<'_> {
         text.extend(remaining.notes.iter().map(|note| format!("\n  note      {}  {}", note.name, note.text)));
         text.push_str(&summary.render_footer());
 
-        print_result(self.command.session, &AwsUpReport { summary, steps, calls }, |ui| ui.outcome(text))?;
-        Ok(Exit::Ok)
+        UpOutcome::new(&AwsUpReport { summary, steps, calls }, text)
     }
-}
-
-/// Loads a saved plan, and fails if the resources have changed since it was made.
-fn load_saved_plan(path: &Path, observation: &ObservedPlan) -> Result<Plan, CommandError> {
-    let text = user_file::read(path, MAX_PLAN_BYTES)
-        .map_err(|error| error.hint_if_missing("to create one: kvctl cluster plan --out FILE"))?;
-    let plan = Plan::from_json(&text)
-        .map_err(|error| CommandError::usage(format!("{} is not a saved plan", path.display())).because(&error))?;
-    if plan.cluster != observation.plan.cluster {
-        let message = format!("{} is for cluster {}, not {}", path.display(), plan.cluster, observation.plan.cluster);
-        return Err(CommandError::usage(message));
-    }
-    plan.check(&observation.observed).map_err(|stale| stale_plan_error(&stale))?;
-    Ok(plan)
-}
-
-fn stale_plan_error(stale: &infra::plan::StalePlan) -> CommandError {
-    CommandError::new(Exit::Refused, stale.to_string()).hint("nothing was changed; plan again: kvctl cluster plan")
 }

@@ -27,18 +27,16 @@ pub(super) const AFTER_CHANGES: CommandStage = CommandStage::Changed(COMMAND);
 /// Terraform's plan, and the steps that kvctl takes before it.
 pub(crate) struct TerraformPlan {
     pub(super) file: TerraformPlanFile,
-    /// See [`instance_repairs`], of which a saved plan has none, and [`certificate::is_prepared_by`].
+    /// See [`instance_repairs`] and [`certificate::is_prepared_by`].
     pub(super) repairs: Option<Plan>,
     /// The certificates that kvctl deletes after Terraform's run.
     pub(super) deletions: Option<Plan>,
-    /// See [`alarms::with_warm_up`]. A saved plan has none.
+    /// See [`alarms::with_warm_up`].
     pub(super) alarms: Option<Plan>,
     /// See [`infra::terraform::find_replaced_by_hand`] and [`super::exchanged_volumes`].
     pub(super) stale_addresses: Vec<String>,
     /// The nodes whose instances the plan replaces.
     pub(super) outdated: Vec<NodeName>,
-    /// A saved plan is applied exactly or not at all, apart from the ARN of a certificate that it has yet to get.
-    pub(super) is_saved: bool,
 }
 
 impl TerraformPlan {
@@ -67,22 +65,7 @@ impl TerraformPlan {
         let repairs = independent_steps(steps, repairs);
         let deletions = independent_steps(steps, select_steps(steps, certificate::is_deleted_by));
         let alarms = independent_steps(steps, alarms::with_warm_up(steps, &file.changes));
-        Ok(Self { file, repairs, deletions, alarms, stale_addresses, outdated: outdated.to_vec(), is_saved: false })
-    }
-
-    /// Wraps a saved plan. kvctl takes steps of its own only if that lacks the certificate's ARN.
-    pub(super) fn of_saved(file: TerraformPlanFile, steps: &Plan, outdated: &[NodeName]) -> Self {
-        let lacks_arn = certificate::has_placeholder(&file.variables());
-        let own_steps = |is_chosen| independent_steps(steps, select_steps(steps, is_chosen)).filter(|_| lacks_arn);
-        Self {
-            repairs: own_steps(certificate::is_prepared_by),
-            deletions: own_steps(certificate::is_deleted_by),
-            file,
-            alarms: None,
-            stale_addresses: Vec::new(),
-            outdated: outdated.to_vec(),
-            is_saved: true,
-        }
+        Ok(Self { file, repairs, deletions, alarms, stale_addresses, outdated: outdated.to_vec() })
     }
 
     /// Returns the steps of kvctl that Terraform's plan does not show.
@@ -115,12 +98,10 @@ pub(super) async fn run(
     needs_new_plan |= certificate::has_placeholder(&plan.file.variables());
 
     // Terraform would create a tainted resource's successor first, which AWS refuses as a duplicate. Untainting avoids
-    // that, but needs a new plan, and a saved plan must be applied as it is.
-    if !plan.is_saved {
-        for change in plan.file.changes.changes.iter().filter(|change| change.duplicates_tainted) {
-            driver.untaint(command.transaction, &change.address).await?;
-            needs_new_plan = true;
-        }
+    // that, but needs a new plan.
+    for change in plan.file.changes.changes.iter().filter(|change| change.duplicates_tainted) {
+        driver.untaint(command.transaction, &change.address).await?;
+        needs_new_plan = true;
     }
 
     let planned = if needs_new_plan {
@@ -129,11 +110,7 @@ pub(super) async fn run(
         &plan.file
     };
 
-    if plan.is_saved && needs_new_plan {
-        refuse_stale_plan(&plan.file, planned)?;
-    }
-
-    Box::pin(apply_with_retries(command, driver, planned, plan.is_saved)).await?;
+    Box::pin(apply_with_retries(command, driver, planned)).await?;
     if certificate::is_forgotten_by(&planned.changes) {
         super::certificate::warn_of_old_versions(command.session);
     }
@@ -143,17 +120,6 @@ pub(super) async fn run(
         apply_plan(command, &driver.connected, deletions, driver.time_left(), COMMAND).await?;
     }
     Ok(())
-}
-
-/// Fails unless the `new` plan is the `saved` one with the certificate's real ARN.
-fn refuse_stale_plan(saved: &TerraformPlanFile, new: &TerraformPlanFile) -> Result<(), CommandError> {
-    let mut variables = new.variables();
-    variables["certificate_arn"] = saved.variables()["certificate_arn"].take();
-    if variables == saved.variables() && new.changes == saved.changes {
-        return Ok(());
-    }
-    Err(CommandError::new(Exit::Refused, "the cluster or its specification has changed since the plan was saved")
-        .hint("the plan was not applied; plan again: kvctl cluster plan"))
 }
 
 fn select_steps(plan: &Plan, is_chosen: fn(&PlanStep) -> bool) -> Vec<PlanStep> {
@@ -166,12 +132,11 @@ async fn write_remaining_token_parts(driver: &TerraformDriver<'_>) -> Result<(),
     written.map_err(|failure| failure::from_call(&failure, &driver.target.network, AFTER_CHANGES))
 }
 
-/// Applies `planned`, and plans and applies the rest after a [`PassingFailure`]. A saved plan is not retried.
+/// Applies `planned`, and plans and applies the rest after a [`PassingFailure`].
 async fn apply_with_retries(
     command: AwsCommand<'_>,
     driver: &TerraformDriver<'_>,
     planned: &TerraformPlanFile,
-    is_saved: bool,
 ) -> Result<(), CommandError> {
     let mut rest = planned.clone();
     let mut earlier_failures = Vec::new();
@@ -184,9 +149,6 @@ async fn apply_with_retries(
         let Some(delay) = failure.delays().get(earlier_failures.iter().filter(|one| **one == failure).count()) else {
             return applied;
         };
-        if is_saved {
-            return applied.map_err(|error| error.hint(format!("{}; a new plan continues", failure.explanation())));
-        }
         earlier_failures.push(failure);
 
         driver.session.ui.note(format!("{}; trying again", failure.explanation()));

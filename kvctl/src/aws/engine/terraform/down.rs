@@ -23,7 +23,6 @@ use crate::aws::account::connection::AwsConnection;
 use crate::aws::account::failure as aws_failure;
 use crate::aws::account::failure::CommandStage;
 use crate::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
-use crate::aws::resources::overview::print_result;
 use crate::aws::resources::remains::Remains;
 use crate::aws::resources::short_plan;
 use crate::aws::state::{AwsCommand, Transaction};
@@ -115,7 +114,7 @@ impl RemovalProposal for DestroyPlan {
         if is_short && self.count() > 0 {
             text.push_str(&short_plan::applying_command());
         }
-        print_result(session, &document, |ui| ui.text(text))
+        session.print_result(&document, |ui| ui.text(text))
     }
 
     fn print_report(&self, session: &Session, summary: DownSummary<'_>) -> Result<(), CommandError> {
@@ -133,7 +132,7 @@ impl RemovalProposal for DestroyPlan {
             data_deleted,
             seconds,
         };
-        print_result(session, &document, |ui| ui.outcome(render_report(&document, &target.state_entry.label)))
+        session.print_result(&document, |ui| ui.outcome(render_report(&document, &target.state_entry.label)))
     }
 }
 
@@ -193,7 +192,7 @@ async fn plan_destroy(
     has_state_bucket: bool,
 ) -> Result<DestroyPlan, CommandError> {
     let (ids_in_state, mut changes) = if has_state_bucket {
-        driver.write_variables_to_destroy()?;
+        driver.write_variables_with_placeholders()?;
         driver.init(StateSource::Bucket).await?;
         let planned = driver.plan(PlanMode::Destroy).await?;
         (destroyed_ids(&planned), planned.changes)

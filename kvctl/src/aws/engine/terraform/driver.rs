@@ -237,11 +237,12 @@ impl<'a> TerraformDriver<'a> {
         self.workspace.write_variables(&variables).map_err(|error| failure::from_terraform(&error, "prepare"))
     }
 
-    /// Like [`TerraformDriver::write_variables`], but for a destroy plan, which needs no secrets.
+    /// Like [`TerraformDriver::write_variables`], for a plan that is only shown or that destroys. A placeholder
+    /// stands for each secret that is missing.
     ///
     /// # Errors
     /// The directory cannot be written.
-    pub(super) fn write_variables_to_destroy(&self) -> Result<(), CommandError> {
+    pub(super) fn write_variables_with_placeholders(&self) -> Result<(), CommandError> {
         let stand_in = self.workspace.stand_in().map_err(|error| failure::from_terraform(&error, "prepare"))?;
         let variables =
             variables::build(self.session, self.target, &self.connected, MissingSecrets::Placeholder(&stand_in))?;
@@ -457,15 +458,6 @@ fn enforce_loopback_only(session: &Session) -> Result<(), CommandError> {
             .hint("nothing was changed"));
     }
     Ok(())
-}
-
-/// Copies a plan to `path`. Like every plan file, the copy is readable only by its owner.
-pub(super) fn save_plan(planned: &TerraformPlanFile, path: &Path) -> Result<(), CommandError> {
-    let failed = |what: &str, error: &dyn std::error::Error| {
-        CommandError::failed(format!("cannot {what} {}", path.display())).because(error)
-    };
-    let bytes = std::fs::read(&planned.file).map_err(|error| failed("copy the plan to", &error))?;
-    certificates::write_private(path, &bytes).map_err(|error| failed("write", &error))
 }
 
 /// Returns the state's lock, or `None` if it is unlocked.

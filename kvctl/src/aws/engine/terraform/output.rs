@@ -1,8 +1,6 @@
-//! Renders Terraform plans as text and JSON.
+//! Adds Terraform's plan to the plan of `up`, with its text and its JSON fields.
 //!
-//! The verdict comes first, then the changes by address.
-
-use std::path::Path;
+//! The changes are listed by address.
 
 use infra::plan::{Plan, PlanStep};
 use infra::pricing::{self, CostEstimate};
@@ -13,23 +11,24 @@ use serde::Serialize;
 use super::apply::TerraformPlan;
 use super::driver::TerraformDriver;
 use crate::aws::change::NodeChangePreview;
+use crate::aws::engine::changes;
 use crate::aws::observation::PendingChange;
-use crate::aws::resources::overview::{self, print_result};
+use crate::aws::resources::overview;
 use crate::aws::resources::short_plan::{self, MAX_LISTED_CREATIONS};
 use crate::aws::state::StatePlan;
 use crate::error::CommandError;
+use crate::lifecycle::plan::{Action, Change, ClusterPlan, Subject};
 use crate::roll::settings::SettingsPlan;
 use crate::session::Session;
-use crate::ui::{Stream, Tone};
+use crate::ui::Stream;
 
-/// The JSON output of a Terraform plan.
+/// The JSON fields that only this engine's plan has.
 #[derive(Serialize)]
-struct TerraformPlanReport<'a> {
+pub(super) struct TerraformPlanReport<'a> {
     cluster: &'a str,
     account: &'a str,
     region: &'a str,
     engine: &'static str,
-    verdict: &'static str,
     counts: ChangeCounts,
     /// Settings that the state bucket lacks; `bucket` if there is none.
     state_bucket_lacks: Vec<&'static str>,
@@ -40,7 +39,7 @@ struct TerraformPlanReport<'a> {
     nodes: Option<&'a NodeChangePreview>,
     #[serde(skip_serializing_if = "SettingsPlan::is_empty")]
     node_settings: &'a SettingsPlan,
-    state: StatePlan,
+    state: &'a StatePlan,
 }
 
 /// Returns the settings that the state bucket lacks, or `bucket` if it does not exist.
@@ -50,10 +49,6 @@ pub(super) fn missing_bucket_settings(bucket_status: &StateBucketStatus) -> Vec<
         StateBucketStatus::Absent => vec!["bucket"],
         StateBucketStatus::Lacks(lacks) => lacks.clone(),
     }
-}
-
-pub(super) fn is_unchanged(plan: &TerraformPlan, bucket: &StateBucketStatus, pending: &PendingChange<'_>) -> bool {
-    plan.is_empty() && pending.is_settled() && *bucket == StateBucketStatus::Complete
 }
 
 /// Prints what Terraform's plan does not show: the preflight's warnings, and blocked access that it reopens.
@@ -75,47 +70,42 @@ pub(super) fn render_bucket_step(driver: &TerraformDriver<'_>, status: &StateBuc
     }
 }
 
-/// Renders a plan as text.
-pub(super) fn render_plan(
+/// Returns the plan of `pending` with Terraform's `steps`, as text for `stream`.
+pub(super) fn complete(
     driver: &TerraformDriver<'_>,
-    plan: &TerraformPlan,
+    steps: &TerraformPlan,
     bucket_status: &StateBucketStatus,
     pending: &PendingChange<'_>,
     stream: Stream,
-) -> String {
-    let word = match is_unchanged(plan, bucket_status, pending) {
-        true => driver.session.ui.paint(Tone::Good, "NO CHANGES"),
-        false => driver.session.ui.paint(Tone::Warning, "CHANGES"),
-    };
-    let changes = &plan.file.changes;
-    let version = driver.workspace.program().version();
-    let headline = format!("{word}  {}: {}      (Terraform {version})", driver.target.name, changes.verdict());
+) -> Result<ClusterPlan, CommandError> {
+    let is_short = driver.session.ui.is_short(stream);
+    let mut plan = pending.to_plan(is_short)?;
+    let other_changes = plan.changes.len();
+    let mut listed = steps.file.changes.clone();
+    listed.changes.retain(|change| !change.rewrites_delivered_secret());
+    plan.changes.extend(changes::of_terraform(&listed));
+    plan.changes.extend(steps.own_steps().flat_map(changes::of_steps));
 
     let bucket = render_bucket_step(driver, bucket_status).map(|step| step + "\n").unwrap_or_default();
-    let is_short = driver.session.ui.is_short(stream);
-    let mut text = if is_short {
-        let repairs: String = plan.own_steps().map(short_plan::render_steps).collect();
-        let listing = format!("{}{repairs}{}", bucket.trim_start(), render_short_changes(changes));
-        short_plan::with_verdict(&headline, &listing)
-    } else {
-        let created = changes.changes.iter().filter(|change| change.deed == ChangeAction::Create);
-        let summary = overview::render_creations(created.map(|change| &change.kind), |kind, _| kind.clone());
-        let repairs: String = plan.own_steps().map(Plan::listing).collect();
-        format!("{headline}\n{summary}{bucket}{repairs}{}", changes.listing())
-    };
-
-    text.push_str(&overview::render_introduction(
-        &driver.target.network,
-        driver.account(),
-        &pending.resources.observed,
-    ));
-    text.extend(pending.nodes.preview().map(NodeChangePreview::to_string));
-    text.extend(pending.settings.lines().into_iter().map(|line| line + "\n"));
-    text.push_str(&pending.state.render(is_short));
-    if !changes.is_empty() {
-        text.push_str(&overview::render_cost(&driver.target.network, &driver.connected.desired));
+    if !bucket.is_empty() {
+        let action = if *bucket_status == StateBucketStatus::Absent { Action::Create } else { Action::Update };
+        plan.changes.push(Change::new(Subject::Resource, action, format!("state bucket {}", driver.backend.bucket)));
     }
-    text.trim_end().to_owned()
+
+    let listing = &mut plan.listing;
+    listing.has_steps = plan.changes.len() > other_changes;
+    listing.summary = listed.verdict();
+    listing.remark = format!("      (Terraform {})", driver.workspace.program().version());
+    listing.steps = if is_short {
+        let repairs: String = steps.own_steps().map(short_plan::render_steps).collect();
+        format!("{}{repairs}{}", bucket.trim_start(), render_short_changes(&listed))
+    } else {
+        let created = listed.changes.iter().filter(|change| change.deed == ChangeAction::Create);
+        let summary = overview::render_creations(created.map(|change| &change.kind), |kind, _| kind.clone());
+        let repairs: String = steps.own_steps().map(Plan::listing).collect();
+        format!("{summary}{bucket}{repairs}{}", listed.listing())
+    };
+    Ok(plan)
 }
 
 /// Lists the changes. If there are many creations, those are only counted by kind.
@@ -163,20 +153,17 @@ fn short_type_name(kind: &str, _count: usize) -> String {
     kind.trim_start_matches("aws_").to_owned()
 }
 
-/// Writes a plan to standard output. `out` is where it will be saved.
-pub(super) fn print_plan(
-    driver: &TerraformDriver<'_>,
-    plan: &TerraformPlan,
+pub(super) fn build_report<'a>(
+    driver: &'a TerraformDriver<'_>,
+    plan: &'a TerraformPlan,
     bucket_status: &StateBucketStatus,
-    pending: &PendingChange<'_>,
-    out: Option<&Path>,
-) -> Result<(), CommandError> {
-    let document = TerraformPlanReport {
+    pending: &'a PendingChange<'_>,
+) -> TerraformPlanReport<'a> {
+    TerraformPlanReport {
         cluster: driver.target.name.as_str(),
         account: driver.account(),
         region: driver.target.network.region(),
         engine: "terraform",
-        verdict: if is_unchanged(plan, bucket_status, pending) { "no_changes" } else { "changes" },
         counts: plan.file.changes.counts(),
         state_bucket_lacks: missing_bucket_settings(bucket_status),
         cost: pricing::estimate(driver.target.network.region(), driver.connected.desired.iter()),
@@ -184,14 +171,8 @@ pub(super) fn print_plan(
         repairs: plan.own_steps().flat_map(|own| &own.steps).collect(),
         nodes: pending.nodes.preview(),
         node_settings: &pending.settings,
-        state: pending.state,
-    };
-
-    let mut text = render_plan(driver, plan, bucket_status, pending, Stream::Stdout);
-    if driver.session.ui.is_short(Stream::Stdout) && !is_unchanged(plan, bucket_status, pending) && out.is_none() {
-        text.push_str(&short_plan::applying_command());
+        state: &pending.state,
     }
-    print_result(driver.session, &document, |ui| ui.text(text))
 }
 
 #[cfg(test)]

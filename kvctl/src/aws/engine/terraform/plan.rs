@@ -1,57 +1,40 @@
 //! `terraform plan` and `cluster plan --engine terraform`.
 //!
-//! Nothing is changed in AWS. Until the state bucket exists, the plan is made from an empty state.
-
-use std::path::Path;
+//! Nothing is changed in AWS, and no secret is created. Until the state bucket exists, the plan is made from an empty
+//! state.
 
 use super::apply::TerraformPlan;
-use super::driver::{StateSource, TerraformDriver, TerraformSetup, save_plan};
+use super::driver::{StateSource, TerraformDriver, TerraformSetup};
 use super::output;
 use crate::aws::account::connection::AwsTarget;
 use crate::aws::observation::PendingChange;
 use crate::aws::safeguards::lost_data;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
-use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
+use crate::lifecycle::plan::ClusterPlan;
 use crate::session::Session;
+use crate::ui::Stream;
 
-/// Prints Terraform's plan, and saves it if requested.
 pub(crate) async fn run(
     session: &Session,
     target: &AwsTarget,
     options: &UpOptions,
-    out: Option<&Path>,
-) -> Result<Exit, CommandError> {
+) -> Result<ClusterPlan, CommandError> {
     let driver = TerraformDriver::begin(session, target, TerraformSetup::of_up(options)).await?;
     let mut pending = PendingChange::observe(session, target, &driver.connected, options).await?;
-    pending.run_preflight(target, &driver.connected, options).await;
-    if let Err(refusal) = pending.refuse_blocked(AwsEngine::Terraform) {
-        // The warnings normally follow the plan, which is not printed now.
-        pending.print_warnings(session);
-        return Err(refusal);
-    }
+    pending.run_preflight(options).await;
+    pending.refuse_blocked(AwsEngine::Terraform).inspect_err(|_| pending.print_warnings(session))?;
 
     let bucket_status = driver.bucket_status().await?;
     let source = StateSource::of(&bucket_status);
-    driver.write_variables(pending.has_parameters())?;
+    driver.write_variables_with_placeholders()?;
     driver.init(source).await?;
-    let plan = TerraformPlan::create(&driver, &pending.resources, pending.nodes.outdated(), source).await?;
+    let steps = TerraformPlan::create(&driver, &pending.resources, pending.nodes.outdated(), source).await?;
 
-    output::print_plan(&driver, &plan, &bucket_status, &pending, out)?;
-    if let Some(outage) = pending.nodes.outage(&pending.resources.plan) {
-        session.ui.note(format!("outage   {outage}; requires --accept-outage"));
-    }
+    let mut plan = output::complete(&driver, &steps, &bucket_status, &pending, Stream::Stdout)?;
+    plan.listing.set_fields(&output::build_report(&driver, &steps, &bucket_status, &pending));
     output::print_cautions(session, &pending);
-    lost_data::warn(session, target, &pending.resources.observed)?;
-
-    if let Some(path) = out {
-        if source == StateSource::Empty {
-            return Err(CommandError::usage("a plan cannot be saved until the state bucket exists")
-                .hint("to create it: kvctl terraform bootstrap"));
-        }
-        save_plan(&plan.file, path)?;
-        session.ui.note(format!("saved the plan to {}; to apply it: kvctl terraform apply --plan {0}", path.display()));
-    }
-    Ok(if output::is_unchanged(&plan, &bucket_status, &pending) { Exit::Ok } else { Exit::Findings })
+    lost_data::add_to(&mut plan, session, target, &pending.resources.observed)?;
+    Ok(plan)
 }

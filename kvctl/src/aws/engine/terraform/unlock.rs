@@ -29,7 +29,7 @@ pub(crate) async fn run(command: AwsCommand<'_>, setup: TerraformSetup<'_>, id: 
 
     transaction.lock().await?;
     // Nothing is destroyed. These variables are used because they need no secrets.
-    driver.write_variables_to_destroy()?;
+    driver.write_variables_with_placeholders()?;
     driver.init(StateSource::Bucket).await?;
     let unlocked = driver.with_progress("force-unlock", NO_RESOURCE_COUNT, async |control| {
         driver.workspace.force_unlock(id, control).await

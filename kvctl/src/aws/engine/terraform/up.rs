@@ -3,7 +3,6 @@
 //! Resources that are missing from the state are imported, not created again. What was added by hand is left to the
 //! operator, because another Terraform configuration may own it.
 
-use std::path::Path;
 use std::time::Duration;
 
 use infra::plan::{Plan, PlanStep};
@@ -13,19 +12,19 @@ use serde::Serialize;
 
 use super::apply::{self, AFTER_CHANGES, TerraformPlan};
 use super::driver::{DEFAULT_TIMEOUT, StateSource, TerraformDriver, TerraformSetup};
-use super::{failure, output};
+use super::output;
 use crate::aws::account::connection::AwsConnection;
 use crate::aws::change::{StageEngine, StageScope, StagesOutcome};
 use crate::aws::engine::interface::{Engine, UpSummary};
 use crate::aws::nodes::boot::BootMonitor;
 use crate::aws::observation::PendingChange;
 use crate::aws::resources::observe;
-use crate::aws::resources::overview::print_result;
 use crate::aws::state::AwsCommand;
-use crate::aws::terraform::TerraformPlanFile;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
+use crate::lifecycle::plan::ClusterPlan;
+use crate::lifecycle::up_report::UpOutcome;
 use crate::ui::Stream;
 
 /// The JSON output of a Terraform apply.
@@ -48,42 +47,20 @@ pub(crate) struct TerraformEngine<'a> {
     driver: TerraformDriver<'a>,
 }
 
+/// Terraform's plan, and the state bucket as it was when that was made.
+pub(crate) struct TerraformSteps {
+    plan: TerraformPlan,
+    bucket: StateBucketStatus,
+}
+
 impl<'a> TerraformEngine<'a> {
     pub(crate) async fn open(command: AwsCommand<'a>, options: &'a UpOptions) -> Result<Self, CommandError> {
         let driver = TerraformDriver::begin(command.session, command.target, TerraformSetup::of_up(options)).await?;
         Ok(Self { command, options, driver })
     }
-
-    /// Makes a plan, or loads the saved one.
-    async fn plan(&self, pending: &PendingChange<'_>, source: StateSource) -> Result<TerraformPlan, CommandError> {
-        self.driver.init(source).await?;
-        let Some(path) = &self.options.plan else {
-            return TerraformPlan::create(&self.driver, &pending.resources, pending.nodes.outdated(), source).await;
-        };
-
-        // Terraform runs in its own directory, where a relative path would name another file.
-        let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
-        let file = self.driver.workspace.show(&path).await.map_err(|error| failure::from_terraform(&error, "show"))?;
-        refuse_other_cluster(&file, self.command.target.name.as_str(), &path)?;
-        Ok(TerraformPlan::of_saved(file, &pending.resources.plan, pending.nodes.outdated()))
-    }
-
-    /// Names the differences early if `up` is about to wait. One of them, such as an ACL entry that denies health
-    /// checks, may make the wait fail, and then no report follows.
-    fn warn_before_waiting(&self, remaining: &Plan) {
-        if remaining.summary().wait == 0 {
-            return;
-        }
-        let AwsCommand { session, target, .. } = self.command;
-        for step in remaining.changes() {
-            let difference = describe_difference(step);
-            let fix = step.manual_fix(&target.network);
-            session.ui.warn(format!("warning: this may keep nodes from serving: {difference}\n         {fix}"));
-        }
-    }
 }
 
-/// Stages run in the workspace that [`Engine::propose`] has initialized.
+/// Stages run in the workspace that [`Engine::plan`] has initialized.
 impl StageEngine for TerraformEngine<'_> {
     fn timeout(&self) -> Duration {
         self.options.timeout.unwrap_or(DEFAULT_TIMEOUT)
@@ -104,52 +81,42 @@ impl StageEngine for TerraformEngine<'_> {
 }
 
 impl Engine for TerraformEngine<'_> {
-    type Confirmed = TerraformPlan;
+    type Steps = TerraformSteps;
 
     fn connection(&self) -> &AwsConnection {
         &self.driver.connected
     }
 
-    /// Returns the plan that the operator has confirmed, or `None` if there is nothing to change.
-    async fn propose(&self, pending: &PendingChange<'_>) -> Result<Option<TerraformPlan>, CommandError> {
-        let AwsCommand { session, target, .. } = self.command;
-        output::print_cautions(session, pending);
-        self.driver.write_variables(pending.has_parameters())?;
+    async fn plan(&self, pending: &PendingChange<'_>) -> Result<(ClusterPlan, TerraformSteps), CommandError> {
+        let driver = &self.driver;
+        output::print_cautions(self.command.session, pending);
+        driver.write_variables(pending.has_parameters())?;
 
-        // The real plan needs the state bucket. Setting that up is a change, so the operator first confirms a preview.
-        let bucket_status = self.driver.bucket_status().await?;
-        let mut confirmed = None;
-        let has_saved_plan = self.options.plan.is_some();
-        if bucket_status != StateBucketStatus::Complete && !has_saved_plan {
-            let preview = self.plan(pending, StateSource::of(&bucket_status)).await?;
-            session.ui.note(output::render_plan(&self.driver, &preview, &bucket_status, pending, Stream::Stderr));
-            target.confirm_change(session)?;
-            self.driver.ensure_bucket().await?;
-            confirmed = Some(preview.file.changes);
-        }
-
-        let plan = self.plan(pending, StateSource::Bucket).await?;
-        if plan.is_empty() && pending.is_settled() {
-            self.warn_before_waiting(&pending.resources.plan);
-            return Ok(None);
-        }
-        let is_already_confirmed = confirmed.as_ref() == Some(&plan.file.changes);
-        if !is_already_confirmed {
-            let text = output::render_plan(&self.driver, &plan, &StateBucketStatus::Complete, pending, Stream::Stderr);
-            session.ui.note(text);
-            target.confirm_change(session)?;
-        }
-        Ok(Some(plan))
+        let bucket = driver.bucket_status().await?;
+        let source = StateSource::of(&bucket);
+        driver.init(source).await?;
+        let plan = TerraformPlan::create(driver, &pending.resources, pending.nodes.outdated(), source).await?;
+        Ok((output::complete(driver, &plan, &bucket, pending, Stream::Stderr)?, TerraformSteps { plan, bucket }))
     }
 
-    /// Applies `plan` unless the stages of a node change have done so, and returns the differences that remain.
+    /// The real plan needs the state bucket.
+    fn needs_preparation(&self, steps: &TerraformSteps) -> bool {
+        steps.bucket != StateBucketStatus::Complete
+    }
+
+    async fn prepare(&self, steps: &TerraformSteps) -> Result<(), CommandError> {
+        if self.needs_preparation(steps) { self.driver.ensure_bucket().await } else { Ok(()) }
+    }
+
+    /// Applies the plan unless the stages of a node change have done so, and returns the differences that remain.
     async fn apply(
         &self,
-        plan: &TerraformPlan,
+        TerraformSteps { plan, .. }: &TerraformSteps,
         stages: StagesOutcome,
         boots: &BootMonitor<'_>,
     ) -> Result<Plan, CommandError> {
         match stages {
+            StagesOutcome::NotStaged if plan.is_empty() => {}
             StagesOutcome::NotStaged => {
                 // A failed boot is reported, but must not cut Terraform's run short.
                 let is_awaited = |_: &_| false;
@@ -168,44 +135,41 @@ impl Engine for TerraformEngine<'_> {
         Ok(remaining)
     }
 
+    /// One of the differences, such as an ACL entry that denies health checks, may make the wait fail, and then no report
+    /// follows.
+    fn warn_before_waiting(&self, remaining: &Plan) {
+        if remaining.summary().wait == 0 {
+            return;
+        }
+        let AwsCommand { session, target, .. } = self.command;
+        for step in remaining.changes() {
+            let difference = describe_difference(step);
+            let fix = step.manual_fix(&target.network);
+            session.ui.warn(format!("warning: this may keep nodes from serving: {difference}\n         {fix}"));
+        }
+    }
+
     /// Terraform registers the targets and does not wait for them.
     fn node_timeout(&self) -> Option<Duration> {
         Some(self.timeout())
     }
 
-    fn report(
-        &self,
-        summary: &UpSummary<'_>,
-        applied: Option<&TerraformPlan>,
-        remaining: &Plan,
-    ) -> Result<Exit, CommandError> {
+    fn report(&self, summary: &UpSummary<'_>, applied: Option<&TerraformSteps>, remaining: &Plan) -> UpOutcome {
         let document = TerraformApplyReport {
             summary,
             engine: "terraform",
-            counts: applied.map(|plan| plan.file.changes.counts()).unwrap_or_default(),
+            counts: applied.map(|steps| steps.plan.file.changes.counts()).unwrap_or_default(),
             differences: remaining.changes().map(describe_difference).collect(),
             fixes: remaining.changes().map(|step| step.manual_fix(&self.command.target.network)).collect(),
         };
-        print_result(self.command.session, &document, |ui| ui.outcome(render_report(&document)))?;
-        Ok(if document.differences.is_empty() { Exit::Ok } else { Exit::Findings })
+        let mut outcome = UpOutcome::new(&document, render_report(&document));
+        outcome.tracks_binary = true;
+        outcome.with_exit(if document.differences.is_empty() { Exit::Ok } else { Exit::Findings })
     }
 }
 
 fn describe_difference(step: &PlanStep) -> String {
     format!("{}  {}  ({})", step.key, step.name, step.because)
-}
-
-/// Refuses another cluster's saved plan. A plan embeds its state's location, so it would change that cluster.
-fn refuse_other_cluster(planned: &TerraformPlanFile, cluster: &str, path: &Path) -> Result<(), CommandError> {
-    // A plan that cannot be parsed names no cluster, so it is refused too.
-    let variables = planned.variables();
-    let variable = |name: &str| variables[name]["value"].as_str().unwrap_or_default();
-    let plan_cluster = format!("{}-{}", variable("project"), variable("environment"));
-    if plan_cluster == cluster {
-        return Ok(());
-    }
-    let message = format!("{} is a plan for cluster {plan_cluster}, not {cluster}", path.display());
-    Err(CommandError::usage(message).hint("nothing was changed"))
 }
 
 fn render_report(document: &TerraformApplyReport<'_>) -> String {

@@ -31,7 +31,7 @@ pub(super) enum MissingSecrets<'a> {
     Create { aws_has_secrets: bool },
     /// Use the secret files' paths even though the files are missing, for Terraform that is run by hand.
     KeepPath,
-    /// Use this placeholder instead. A destroy plan needs readable files but ignores their content.
+    /// Use this placeholder instead. A plan that writes no secret still needs readable files.
     Placeholder(&'a Path),
 }
 

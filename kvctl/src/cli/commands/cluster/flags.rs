@@ -6,11 +6,15 @@ use std::path::PathBuf;
 
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
+use infra::plan::ReplacementRequest;
+use infra::topology::NodeName;
 
 use crate::cluster::dispatch::ClusterArguments;
 use crate::context::AwsEngine;
 use crate::lifecycle::layout::{LayoutOptions, Provider};
 use crate::lifecycle::options::ToolOptions;
+
+pub(super) const REPAIRS_HEADING: &str = "Repairs (aws)";
 
 /// Flags that select the engine of an AWS cluster.
 #[derive(Debug, Clone, Default, Args)]
@@ -33,6 +37,34 @@ pub struct AnsibleArgs {
 
 pub(super) fn tool_options(engine: &EngineArgs, ansible: &AnsibleArgs) -> ToolOptions {
     ToolOptions { engine: engine.engine, terraform: engine.terraform.clone(), ansible: ansible.ansible.clone() }
+}
+
+/// Flags that ask for repairs which the specification does not.
+#[derive(Debug, Clone, Default, Args)]
+pub struct RepairArgs {
+    /// Give this node a new instance, and keep its volume
+    #[arg(long, value_name = "NODE", help_heading = REPAIRS_HEADING)]
+    pub replace_instance: Vec<NodeName>,
+    /// Delete this node's volume and instance, and rebuild its data
+    #[arg(long, value_name = "NODE", help_heading = REPAIRS_HEADING)]
+    pub replace_volume: Vec<NodeName>,
+    /// Replace instances that lack the latest image, one at a time
+    #[arg(long, help_heading = REPAIRS_HEADING)]
+    pub refresh_image: bool,
+    /// Install the jobs for backups, alerts and Prometheus on every instance again
+    #[arg(long, help_heading = REPAIRS_HEADING)]
+    pub install_jobs: bool,
+}
+
+impl RepairArgs {
+    pub(super) fn request(&self) -> ReplacementRequest {
+        ReplacementRequest {
+            instances: self.replace_instance.clone(),
+            volumes: self.replace_volume.clone(),
+            refresh_image: self.refresh_image,
+            install_jobs: self.install_jobs,
+        }
+    }
 }
 
 /// Flags that specify a cluster's layout.

@@ -1,15 +1,16 @@
 //! The flags of `kvctl cluster plan`, which shows what `up` would do.
 //!
-//! The work is done by `cluster::dispatch::plan`.
+//! The work is done by `cluster::change::plan`.
 
 use std::path::PathBuf;
 
-use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, tool_options};
-use crate::cluster::credentials::declared::{self, DeclaredTokens};
+use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, RepairArgs, tool_options};
+use crate::cluster::change;
 use crate::cluster::dispatch::{self, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::lifecycle::options::PlanOptions;
+use crate::lifecycle::options::UpOptions;
+use crate::lifecycle::plan::ClusterPlan;
 use crate::session::Session;
 
 /// Show what `up` would do.
@@ -17,15 +18,20 @@ use crate::session::Session;
 pub struct ClusterPlanArgs {
     /// Name of the cluster [default: that of the context, or local]
     pub name: Option<String>,
+    /// Path to the kvnode binary [default: next to kvctl, then in PATH]
+    #[arg(long, value_name = "PATH")]
+    kvnode: Option<PathBuf>,
     /// Skip the checks of permissions, quotas and zones; for read-only identities (aws)
     #[arg(long)]
     skip_preflight: bool,
-    /// Save the plan to this file, for `up --plan` (aws)
+    /// Save the plan to this file, for `up --plan`; it holds no secret
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
     /// Plan to revoke the tokens that `tokens:` in the file lacks
     #[arg(long)]
     prune_tokens: bool,
+    #[command(flatten)]
+    repairs: RepairArgs,
     #[command(flatten)]
     pub engine: EngineArgs,
     #[command(flatten)]
@@ -35,12 +41,20 @@ pub struct ClusterPlanArgs {
 }
 
 pub(super) async fn run(session: &Session, target: &Target, plan: &ClusterPlanArgs) -> Result<Exit, CommandError> {
-    let options = PlanOptions {
-        skip_preflight: plan.skip_preflight,
+    let options = UpOptions {
+        dry_run: true,
         tools: tool_options(&plan.engine, &plan.ansible),
+        kvnode: plan.kvnode.clone(),
         out: plan.out.clone(),
+        prune_tokens: plan.prune_tokens,
+        replacements: plan.repairs.request(),
+        skip_preflight: plan.skip_preflight,
+        ..UpOptions::default()
     };
-    let tokens = DeclaredTokens::of(session, target, plan.prune_tokens)?;
-    let plan = async |session: &Session| dispatch::plan(session, target, &options).await;
-    declared::with_differences(session, target, tokens.as_ref(), plan).await
+    dispatch::with_provider_end_event(
+        session,
+        target,
+        change::preview(session, target, &options, ClusterPlan::default()),
+    )
+    .await
 }

@@ -1,19 +1,14 @@
 //! The flags of `kvctl cluster up`, which creates, repairs or changes a cluster.
 //!
-//! The work is done by `cluster::dispatch::up`.
+//! The work is done by `cluster::change::up`.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use infra::plan::ReplacementRequest;
-use infra::topology::NodeName;
-
-use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, tool_options};
-use crate::cluster::credentials::declared::{self, DeclaredTokens};
-use crate::cluster::credentials::token_copies;
-use crate::cluster::credentials::token_store::TokenStore;
-use crate::cluster::dispatch::Target;
-use crate::data::backup::rebuild;
+use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, REPAIRS_HEADING, RepairArgs, tool_options};
+use crate::cluster::change;
+use crate::cluster::dispatch::{self, Target};
+use crate::data::backup::rebuild::{self, Rebuild};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
@@ -21,11 +16,12 @@ use crate::session::Session;
 use crate::units;
 
 /// The flags that ask for more than `--repair-only` does, or for another specification than the recorded one.
-const CHANGING_FLAGS: [&str; 18] = [
+const CHANGING_FLAGS: [&str; 19] = [
     "kvnode",
     "plan",
     "replace_instance",
     "replace_volume",
+    "install_jobs",
     "restore_from",
     "start_empty",
     "prune_tokens",
@@ -41,6 +37,8 @@ const CHANGING_FLAGS: [&str; 18] = [
     "gossip_port",
     "accept_zone_outage",
 ];
+/// The flags whose values a saved plan has itself.
+const PLANNED_FLAGS: [&str; 5] = ["dry_run", "replace_instance", "replace_volume", "refresh_image", "install_jobs"];
 
 /// Bring a cluster up, or repair it.
 #[derive(Debug, clap::Args)]
@@ -56,21 +54,14 @@ pub struct UpArgs {
     /// Do not make this cluster the current context
     #[arg(long)]
     pub keep_context: bool,
-    /// Apply a plan saved by `plan --out`, if nothing has changed since (aws)
-    #[arg(long, value_name = "FILE", conflicts_with = "dry_run")]
+    /// Apply a plan saved by `plan --out`, and nothing that it does not list
+    #[arg(long, value_name = "FILE", conflicts_with_all = PLANNED_FLAGS)]
     pub plan: Option<PathBuf>,
-    /// Give this node a new instance, and keep its volume
-    #[arg(long, value_name = "NODE", conflicts_with = "plan", help_heading = "Repairs (aws)")]
-    pub replace_instance: Vec<NodeName>,
-    /// Delete this node's volume and instance, and rebuild its data
-    #[arg(long, value_name = "NODE", conflicts_with = "plan", help_heading = "Repairs (aws)")]
-    pub replace_volume: Vec<NodeName>,
-    /// Replace instances that lack the latest image, one at a time
-    #[arg(long, conflicts_with = "plan", help_heading = "Repairs (aws)")]
-    pub refresh_image: bool,
+    #[command(flatten)]
+    pub repairs: RepairArgs,
     /// Only replace terminated instances, start retired ones and renew certificates; safe on a schedule (exit 10: a
     /// person is needed)
-    #[arg(long, conflicts_with_all = CHANGING_FLAGS, help_heading = "Repairs (aws)")]
+    #[arg(long, conflicts_with_all = CHANGING_FLAGS, help_heading = REPAIRS_HEADING)]
     repair_only: bool,
     /// Rebuild a lost cluster from a backup file, directory or S3 URL
     #[arg(long, value_name = "SRC")]
@@ -84,7 +75,7 @@ pub struct UpArgs {
     /// Revoke the tokens that `tokens:` in the file lacks, for good
     #[arg(long)]
     prune_tokens: bool,
-    /// Roll out node_settings with one or two replicas; in aws, also replace instances all at once
+    /// Restart nodes even with one or two replicas; in aws, also replace instances all at once
     #[arg(long)]
     pub accept_outage: bool,
     /// Do not check permissions, quotas, zones and images first (aws)
@@ -107,7 +98,7 @@ pub struct UpArgs {
 impl UpArgs {
     /// Whether it deletes data, or puts other data in its place.
     pub(crate) fn replaces_data(&self) -> bool {
-        !self.dry_run && (self.restore_from.is_some() || self.start_empty || !self.replace_volume.is_empty())
+        !self.dry_run && (self.restore_from.is_some() || self.start_empty || !self.repairs.replace_volume.is_empty())
     }
 }
 
@@ -117,12 +108,8 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
         kvnode: up.kvnode.clone(),
         dry_run: up.dry_run,
         keep_context: up.keep_context,
-        plan: up.plan.clone(),
-        replacements: ReplacementRequest {
-            instances: up.replace_instance.clone(),
-            volumes: up.replace_volume.clone(),
-            refresh_image: up.refresh_image,
-        },
+        prune_tokens: up.prune_tokens,
+        replacements: up.repairs.request(),
         repair_only: up.repair_only,
         accept_outage: up.accept_outage,
         skip_preflight: up.skip_preflight,
@@ -130,31 +117,26 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
         // A cluster that has lost its data must start empty before the backup can be loaded.
         start_empty: up.start_empty || up.restore_from.is_some(),
         timeout: up.timeout,
+        ..UpOptions::default()
     };
-    let bring_up = async |session: &Session| match &up.restore_from {
-        Some(source) => Box::pin(rebuild::run(session, target, &options, source, &up.identity)).await,
-        None => Box::pin(rebuild::run_without_restore(session, target, &options)).await,
-    };
-    if up.repair_only {
-        return bring_up(session).await;
-    }
-    let tokens = DeclaredTokens::of(session, target, up.prune_tokens)?;
-    if up.dry_run {
-        return declared::with_differences(session, target, tokens.as_ref(), bring_up).await;
-    }
+    let command = async {
+        if up.repair_only {
+            return Box::pin(dispatch::repair(session, target, &options)).await;
+        }
+        let rebuild = match &up.restore_from {
+            Some(source) => Some(Box::pin(rebuild::prepare(session, target, source, &up.identity)).await?),
+            None => None,
+        };
+        let restore = rebuild.as_ref().map(Rebuild::to_plan).unwrap_or_default();
+        if up.dry_run {
+            return change::preview(session, target, &options, restore).await;
+        }
 
-    let Some(tokens) = tokens else {
-        let exit = bring_up(session).await?;
-        Box::pin(token_copies::refresh_state_without_tunnel(session, target)).await;
-        return Ok(exit);
+        let bring_up = async |options: &UpOptions| match rebuild {
+            Some(rebuild) => Box::pin(rebuild::run(session, target, options, rebuild)).await,
+            None => Box::pin(rebuild::run_without_restore(session, target, options)).await,
+        };
+        Box::pin(change::up(session, target, &options, restore, bring_up)).await
     };
-    // Tokens that would be refused stop the command before it changes anything else.
-    let own_session = &session.without_overrides();
-    Box::pin(tokens.compare(own_session, target)).await?;
-    let is_new = declared::lacks_token_file(session, target);
-    let exit = bring_up(session).await?;
-    let mut store = Box::pin(TokenStore::open_for_change(own_session, target)).await?;
-    store.is_new = is_new && exit == Exit::Ok;
-    Box::pin(tokens.apply(session, &store, |differences| differences.print_after_report(session, true))).await?;
-    Ok(exit)
+    dispatch::with_provider_end_event(session, target, command).await
 }

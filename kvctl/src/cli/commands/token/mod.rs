@@ -326,7 +326,7 @@ async fn apply(session: &Session, target: &Target, args: &TokenApplyArgs) -> Res
         session.ui.line(differences.render(!args.dry_run))
     };
     if args.dry_run {
-        return show(&differences).map(|()| differences.dry_run_exit(Exit::Ok));
+        return show(&differences).map(|()| if differences.has_changes() { Exit::Findings } else { Exit::Ok });
     }
 
     // A pipeline has stated its intent with --prune-tokens.
@@ -334,7 +334,7 @@ async fn apply(session: &Session, target: &Target, args: &TokenApplyArgs) -> Res
     if !revoked.is_empty() && session.settings.interactive {
         session.ui.confirm(&format!("This revokes {} in {cluster} for good", revoked.join(", ")), "revoke")?;
     }
-    declared.apply(session, &store, show).await.map(|()| Exit::Ok)
+    show(&declared.apply(session, &store).await?).map(|()| Exit::Ok)
 }
 
 /// Prints a new token, which cannot be shown again.

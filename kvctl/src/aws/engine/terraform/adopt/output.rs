@@ -9,7 +9,6 @@ use serde::Serialize;
 
 use crate::aws::engine::terraform::driver::TerraformDriver;
 use crate::aws::engine::terraform::output::render_bucket_step;
-use crate::aws::resources::overview::print_result;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::ui::Tone;
@@ -116,7 +115,7 @@ fn empty_preview<'a>(driver: &'a TerraformDriver<'_>, engine: AwsEngine) -> Adop
 }
 
 fn show(driver: &TerraformDriver<'_>, text: String, document: &impl Serialize) -> Result<(), CommandError> {
-    print_result(driver.session, document, |ui| ui.advise(text))
+    driver.session.print_result(document, |ui| ui.advise(text))
 }
 
 /// Prints the result of the change of engine.

@@ -1,4 +1,4 @@
-"""Runs the action's step against a mock of GitHub's API, with the real kvctl that `KVCTL` names.
+"""Runs each action's step against a mock of GitHub's API, with the real kvctl that `KVCTL` names.
 
 `cargo test -p kvctl --test it github_action` starts it. The step's command and environment come from action.yml.
 """
@@ -20,9 +20,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-ACTION = Path(__file__).resolve().parent
+ACTIONS = Path(__file__).resolve().parent
 PROGRAM = f'#!/bin/sh\n[ -z "$INPUT_TOKEN" ] && exec "{os.environ["KVCTL"]}" "$@"\n'.encode()
 ASSET = f"kvctl-{platform.machine()}"
+OTHER_ASSETS = sorted({f"{name}-{kind}" for name in ("kvctl", "kvnode") for kind in ("x86_64", "aarch64")} - {ASSET})
 BOT = {"login": "github-actions[bot]", "type": "Bot"}
 
 
@@ -31,7 +32,10 @@ class GitHub(HTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         version = subprocess.check_output([os.environ["KVCTL"], "--version"], text=True).split()[1]
         self.tag = f"v{version}"
-        self.files = [PROGRAM, f"{'0' * 64}  other\n{hashlib.sha256(PROGRAM).hexdigest()}  {ASSET}\n".encode()]
+        programs = {ASSET: PROGRAM} | {name: name.encode() for name in OTHER_ASSETS}
+        sums = "".join(f"{hashlib.sha256(content).hexdigest()}  {name}\n" for name, content in programs.items())
+        self.names = [*programs, "SHA256SUMS"]
+        self.files = [*programs.values(), sums.encode()]
         self.comments: list[dict[str, Any]] = []
         self.uploads: list[Any] = []
         self.is_read_only = False
@@ -69,7 +73,7 @@ class Handler(BaseHTTPRequestHandler):
         if call == "GET /user" or (github.is_read_only and self.command != "GET"):
             return 403, {"message": "Resource not accessible by integration"}
         if call == f"GET /repos/maker/kvstore/releases/tags/{github.tag}":
-            return 200, {"assets": [{"name": ASSET, "id": 0}, {"name": "SHA256SUMS", "id": 1}]}
+            return 200, {"assets": [{"name": name, "id": number} for number, name in enumerate(github.names)]}
         if call.startswith("GET /repos/maker/kvstore/releases/assets/"):
             return (302, f"/storage/{call[-1]}") if self.headers["Accept"] == "application/octet-stream" else (200, {})
         if call == "GET /repos/team/shop/issues/7/comments":
@@ -96,11 +100,11 @@ class ActionTest(unittest.TestCase):
         self.addCleanup(self.github.shutdown)
         self.workspace = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, self.workspace)
-        shutil.copytree(ACTION.parents[2] / "infra/src/verify/exposure/fixtures/review", self.workspace / "net")
+        shutil.copytree(ACTIONS.parents[1] / "infra/src/verify/exposure/fixtures/review", self.workspace / "net")
         self.event: dict[str, Any] = {"pull_request": {"number": 7}}
 
-    def step(self, **given: str) -> subprocess.CompletedProcess[str]:
-        definition = (ACTION / "action.yml").read_text()
+    def step(self, action: str = "verify-security-groups", **given: str) -> subprocess.CompletedProcess[str]:
+        definition = (ACTIONS / action / "action.yml").read_text()
         defaults = dict(re.findall(r'^  ([\w-]+):\n.*\n    default: "?(.*?)"?$', definition, re.MULTILINE))
         inputs = defaults | {"plan": "net/plan.json", "token": "secret"}
         inputs |= {name.replace("_", "-"): value for name, value in given.items()}
@@ -111,12 +115,13 @@ class ActionTest(unittest.TestCase):
             "HOME": str(self.workspace),
             "RUNNER_TEMP": str(self.workspace),
             "RELEASE_REPOSITORY": "maker/kvstore",
-            "GITHUB_ACTION_PATH": str(ACTION),
+            "GITHUB_ACTION_PATH": str(ACTIONS / action),
             "GITHUB_API_URL": f"http://127.0.0.1:{self.github.server_port}",
             "GITHUB_REPOSITORY": "team/shop",
             "GITHUB_SHA": "1" * 40,
             "GITHUB_REF": "refs/pull/7/merge",
             "GITHUB_EVENT_PATH": "event",
+            "GITHUB_PATH": "path",
             "GITHUB_OUTPUT": "output",
             "GITHUB_STEP_SUMMARY": "summary",
         }
@@ -199,6 +204,30 @@ class ActionTest(unittest.TestCase):
         self.github.files[0] += b"# altered\n"
         for result in [*failures, self.step()]:
             self.assertEqual((result.returncode, result.stdout[:9], self.github.comments), (1, "::error::", []))
+
+    def test_setup_installs_the_programs_for_both_kinds_of_instances(self) -> None:
+        self.github.files[1] += b"altered"
+        self.assertEqual((self.step("setup-kvctl").returncode, (self.workspace / "path").exists()), (1, False))
+
+        self.github.files[1] = self.github.names[1].encode()
+        self.assertEqual(self.step("setup-kvctl").returncode, 0)
+        directory = Path((self.workspace / "path").read_text().strip())
+        installed = {path.name: path.read_bytes() for path in directory.iterdir() if os.access(path, os.X_OK)}
+        others = {name.removesuffix(f"-{platform.machine()}"): name.encode() for name in OTHER_ASSETS}
+        self.assertEqual(installed, {"kvctl": PROGRAM} | others)
+
+    def test_plan_comment_follows_the_latest_commit(self) -> None:
+        def comment(name: str, report: str) -> list[str]:
+            (self.workspace / "plan.md").write_text(report)
+            self.assertEqual(self.step("comment-plan", name=name, report="plan.md").returncode, 0)
+            return [comment["body"].splitlines()[3] for comment in self.github.comments]
+
+        command = [os.environ["KVCTL"], "cluster", "plan", "-o", "markdown"]
+        planned = subprocess.run(command, env={"HOME": str(self.workspace)}, capture_output=True, text=True).stdout
+        self.assertEqual(comment("dev", "### local: no changes\n"), [])
+        self.assertEqual(comment("dev", planned), ["### local: a new cluster"])
+        self.assertEqual(comment("prod", ""), ["### local: a new cluster", "### The plan could not be made"])
+        self.assertEqual(comment("dev", "### local: no changes\n")[0], "### local: no changes")
 
 
 if __name__ == "__main__":
