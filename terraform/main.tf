@@ -191,7 +191,8 @@ module "nodes" {
   offline              = var.nat == "none"
   permissions_boundary = var.permissions_boundary
   snapshot_on_destroy  = var.snapshot_on_destroy
-  backups              = var.backups == "daily"
+  backups              = var.backups != "off"
+  hourly_backups       = var.backups == "hourly"
   backup_days          = var.backup_days
   keep_backup_bucket   = var.keep_backup_bucket
   kvctl                = var.kvctl
@@ -215,7 +216,8 @@ module "alerts" {
   account         = local.account
   partition       = local.partition
   recipient       = var.alerts
-  backups         = var.backups == "daily"
+  backups         = var.backups != "off"
+  hourly_backups  = var.backups == "hourly"
   nodes           = [for node in local.nodes : node.name if !contains(var.unmanaged_nodes, node.name)]
   instance_ids    = module.nodes.instance_ids
   instance_types  = module.nodes.instance_types

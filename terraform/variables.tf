@@ -439,19 +439,19 @@ variable "routes" {
 }
 
 variable "backups" {
-  description = "daily or off. With daily, the nodes back up to a versioned bucket, and the variable kvctl is required."
+  description = "hourly, daily or off. Unless it is off, the nodes back up to a versioned bucket, and the variable kvctl is required."
   type        = string
   default     = "off"
   nullable    = false
 
   validation {
-    condition     = contains(["daily", "off"], var.backups)
-    error_message = "backups must be daily or off."
+    condition     = contains(["hourly", "daily", "off"], var.backups)
+    error_message = "backups must be hourly, daily or off."
   }
 }
 
 variable "backup_days" {
-  description = "Days until a daily backup expires. It then remains as a noncurrent version for the same number of days."
+  description = "Days until a backup expires. It then remains as a noncurrent version for the same number of days."
   type        = number
   default     = 14
   nullable    = false

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::network::Network;
 use crate::resource::{DesiredResource, Kind, Spec};
 
 /// The month in which the price table was written.
@@ -154,25 +155,26 @@ pub(crate) fn describe_nat_savings(resources: &[DesiredResource]) -> Option<Stri
 
 /// Describes the cost of each option that is in use: `nat: none`, backups and alerts.
 #[must_use]
-pub fn describe_option_costs(resources: &[DesiredResource]) -> Vec<String> {
+pub fn describe_option_costs(network: &Network, resources: &[DesiredResource]) -> Vec<String> {
     let mut lines = Vec::new();
     lines.extend(describe_nat_savings(resources));
-    lines.extend(describe_backup_cost(resources));
+    lines.extend(describe_backup_cost(network));
     lines.extend(describe_alert_cost(resources));
     lines
 }
 
-/// Returns `None` if no bucket keeps backups.
-fn describe_backup_cost(resources: &[DesiredResource]) -> Option<String> {
-    let days = resources.iter().find_map(|resource| match &resource.spec {
-        Spec::Bucket(bucket) => bucket.backup_days,
-        _ => None,
-    })?;
-    // Each daily backup is stored for `days` days in three forms: under its own name, as an old version after it
-    // expires, and as an old version of `latest/`. The current `latest/` is one more copy.
-    let stored_copies = 3 * days + 1;
+/// Returns `None` if backups are off.
+#[must_use]
+pub fn describe_backup_cost(network: &Network) -> Option<String> {
+    // A node begins an hourly backup once the last one is 50 minutes old.
+    let (name, per_day) = if network.has_hourly_backups() { ("hourly backups", 29) } else { ("backups", 1) };
+    // Each backup is stored for `backup_days` in three forms: under its own name, as an old version after it expires,
+    // and as an old version of `latest/`. The current `latest/` is one more copy.
+    let stored_copies = 3 * network.backup_days() * per_day + 1;
     let monthly = f64::from(stored_copies) * S3_GIB_MONTH;
-    Some(format!("backups: add {monthly:.2} USD a month per GiB of one backup ({REGION} prices)"))
+    network
+        .has_backups()
+        .then(|| format!("{name}: add {monthly:.2} USD a month per GiB of one backup ({REGION} prices)"))
 }
 
 /// Returns `None` if the resources include no alarms.

@@ -36,8 +36,8 @@ pub struct Session {
     pub(crate) accepts_risk: bool,
     /// Whether `cluster up` may start an empty store in the place of lost data.
     pub(crate) starts_empty: bool,
-    /// Set during a restore into a closed cluster, to the command that would finish it.
-    pub(crate) restore_command: Option<String>,
+    /// Whether its requests say that they belong to a restore, so that a closed cluster serves them.
+    is_restoring: bool,
     /// The region and profile of the AWS cluster that the command is about to create, which has no context yet.
     #[cfg(feature = "aws")]
     pub(crate) aws_access: Option<(String, Option<String>)>,
@@ -54,7 +54,7 @@ impl Session {
             tunnel_endpoints: Arc::default(),
             accepts_risk: false,
             starts_empty: false,
-            restore_command: None,
+            is_restoring: false,
             #[cfg(feature = "aws")]
             aws_access: None,
         }
@@ -186,6 +186,11 @@ impl Session {
         self.client_of(&context, timeout)
     }
 
+    /// Returns a session whose requests a closed cluster serves.
+    pub(crate) fn restoring(self) -> Self {
+        Self { is_restoring: true, ..self }
+    }
+
     /// A client of a context's cluster.
     ///
     /// # Errors
@@ -195,7 +200,7 @@ impl Session {
         let config = kvclient::Config { token: Some(read_token(context)?), timeout, ..config };
         let client = Client::new(&config).map_err(|error| CommandError::unusable(&context.ca_file, &error))?;
         let client = client.following_files(&context.ca_file, &context.token_file);
-        Ok(if self.restore_command.is_some() { client.restoring() } else { client })
+        Ok(if self.is_restoring { client.restoring() } else { client })
     }
 
     /// Returns the endpoints and the CA of a context's cluster. It does not read the token file.

@@ -3,7 +3,15 @@
 # Each kind of watched resource has its own call, because `kvctl compare engines` cannot follow an id through locals.
 
 locals {
-  alarms     = jsondecode(file("${path.module}/alarms.json"))
+  # The definition of the alarm "backup" is that for daily backups.
+  definitions = jsondecode(file("${path.module}/alarms.json"))
+  alarms = merge(local.definitions, {
+    backup = merge(local.definitions.backup, {
+      threshold   = var.hourly_backups ? 3 : 26
+      description = replace(local.definitions.backup.description, "26 hours", var.hourly_backups ? "3 hours" : "26 hours")
+    })
+  })
+
   is_email   = !startswith(var.recipient, "arn:")
   topic_arn  = local.is_email ? "arn:${var.partition}:sns:${var.region}:${var.account}:${var.name}-alerts" : var.recipient
   ec2_action = "arn:${var.partition}:automate:${var.region}:ec2"

@@ -43,6 +43,13 @@ variable "backups" {
   nullable    = false
 }
 
+variable "hourly_backups" {
+  description = "Whether the backups are taken every hour, and not every day."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
 variable "nodes" {
   description = "Names of the nodes."
   type        = list(string)

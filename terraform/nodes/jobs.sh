@@ -1,9 +1,10 @@
 # shellcheck shell=bash
-# A node's scheduled jobs: the daily backup, the metrics that the CloudWatch alarms watch, and Prometheus.
+# A node's scheduled jobs: the backup, the metrics that the CloudWatch alarms watch, and Prometheus.
 # The metrics job also starts peers that EC2 has stopped.
 #
-# Settings precede this text: CLUSTER, REGION, BUCKET, BACKUP_BUCKET (empty: no backups), KVCTL_SHA256 and METRICS
-# (empty: none). Without arguments, the script installs itself and its timers, or removes those that are switched off.
+# Settings precede this text: CLUSTER, REGION, BUCKET, BACKUP_BUCKET (empty: no backups), BACKUP_HOURLY (empty: daily),
+# KVCTL_SHA256 and METRICS (empty: none).
+# Without arguments, the script installs itself and its timers, or removes those that are switched off.
 # With Prometheus there are also PROMETHEUS_SHA256, RULES_SHA256, SERVERS (node names) and TARGETS (NODE=ADDRESS).
 # It runs at the first boot and through Systems Manager, also on instances of release 0.3.0, and never restarts kvnode.
 set -Eeuo pipefail
@@ -28,6 +29,7 @@ SWITCHED_ON=/var/lib/kvnode/backups-switched-on
 BACKUP_INTERVAL_SECONDS=$((86400 - 600))
 # After a failure, a node leaves the backup to the others for this long.
 BACKOFF_SECONDS=3600
+if [ -n "$BACKUP_HOURLY" ]; then BACKUP_INTERVAL_SECONDS=$((3600 - 600)) BACKOFF_SECONDS=900; fi
 CLAIM_SECONDS=900
 # This file has the time at which the instance's image was created.
 IMAGE_CREATED=$ETC/image-created
@@ -179,7 +181,7 @@ back_up_if_due() {
             exit 0
             ;;
     esac
-    (($(file_age "$RUN/backup-attempt") >= BACKOFF_SECONDS)) || die "the last backup failed less than an hour ago"
+    (($(file_age "$RUN/backup-attempt") >= BACKOFF_SECONDS)) || die "the last backup failed less than $((BACKOFF_SECONDS / 60)) minutes ago"
     claim_backup
     exit_unless_due
     touch "$RUN/backup-attempt"

@@ -28,6 +28,7 @@ locals {
       ["REGION", var.region],
       ["BUCKET", local.bucket],
       ["BACKUP_BUCKET", var.backups ? local.backup_bucket : ""],
+      ["BACKUP_HOURLY", var.backups && var.hourly_backups ? "yes" : ""],
       ["KVCTL_SHA256", try(local.support_files.kvctl.sha256, "")],
       ["METRICS", var.metrics ? "yes" : ""],
     ], local.prometheus_settings) : "${setting[0]}='${replace(setting[1], "'", "'\\''")}'\n"

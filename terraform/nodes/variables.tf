@@ -151,14 +151,21 @@ variable "artifact" {
 }
 
 variable "backups" {
-  description = "Whether the nodes take a daily backup."
+  description = "Whether the nodes take backups."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "hourly_backups" {
+  description = "Whether the backups are taken every hour, and not every day."
   type        = bool
   default     = false
   nullable    = false
 }
 
 variable "backup_days" {
-  description = "Days until a daily backup expires. It then remains as a noncurrent version for the same number of days."
+  description = "Days until a backup expires. It then remains as a noncurrent version for the same number of days."
   type        = number
   default     = 14
   nullable    = false

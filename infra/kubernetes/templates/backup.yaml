@@ -37,8 +37,9 @@ spec:
               {{- include "kvstore.jobContainer" $ | nindent 14 }}
               command: [kvctl, {{ $command }}]
               args:
-                - {{ include "kvstore.argument" ($backup.s3 | default (printf "/backups/%s/" (include "kvstore.name" $))) }}
+                {{- $location := $backup.s3 | default (printf "/backups/%s/" (include "kvstore.name" $)) }}
                 {{- if eq $command "backup" }}
+                - {{ include "kvstore.argument" $location }}
                 - --compress
                 - --keep={{ int $backup.keep }}
                 - --warn-after={{ $backup.warnAfter }}
@@ -46,6 +47,8 @@ spec:
                 - {{ include "kvstore.argument" (print "--encrypt-to=" .) }}
                 {{- end }}
                 {{- else }}
+                # A Job that sets FILE restores that backup, and not the newest one.
+                - {{ printf "%s/$(FILE)" (trimSuffix "/" $location | replace "$" "$$") | quote }}
                 {{- if $identity }}
                 - --identity=/etc/kvstore/identity
                 {{- end }}
@@ -55,6 +58,9 @@ spec:
                 {{- end }}
               env:
                 {{- include "kvstore.clientEnv" $ | nindent 16 }}
+                {{- if eq $command "restore" }}
+                - {name: FILE, value: ""}
+                {{- end }}
                 {{- with $backup.env }}
                 {{- toYaml . | nindent 16 }}
                 {{- end }}

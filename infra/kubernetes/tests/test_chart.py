@@ -140,6 +140,13 @@ class ChartTest(unittest.TestCase):
             self.assertEqual([source["secret"]["name"] for source in sources], ["kv-certificate", *expected])
         self.assertIn("--encrypt-to=age1abc", container("kv-backup")["args"])
 
+    def test_restore_job_takes_the_name_of_a_file(self) -> None:
+        for location, directory in {"s3: s3://b/p": "s3://b/p/", "existingClaim: vault": "/backups/kv/"}.items():
+            job = specs("CronJob", f"backup: {{enabled: true, {location}}}")["kv-restore"]["jobTemplate"]["spec"]
+            restore = job["template"]["spec"]["containers"][0]
+            self.assertEqual(restore["args"][0], f"{directory}$(FILE)")
+            self.assertIn({"name": "FILE", "value": ""}, restore["env"])
+
     def test_an_empty_client_list_admits_only_the_release(self) -> None:
         for rule in specs("NetworkPolicy", "networkPolicy: {clients: []}")["kv"]["ingress"]:
             self.assertEqual(

@@ -131,7 +131,7 @@ fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, tem
         list.specs().find_map(|spec| if let Spec::Listener(listener) = spec { Some(listener) } else { None });
     match scope {
         AlarmScope::Cluster => at_most_one(Some(template.clone())),
-        AlarmScope::Backup => at_most_one(network.has_backups().then(|| template.clone())),
+        AlarmScope::Backup => at_most_one(network.has_backups().then(|| backup_alarm(network, template))),
         AlarmScope::Prometheus => at_most_one(network.has_prometheus().then(|| template.clone())),
         AlarmScope::Node => per_node(&|node| Alarm { dimensions: [format!("Node={node}")].into(), ..template.clone() }),
         AlarmScope::Instance => per_node(&|node| instance_alarm(network, name, node, template)),
@@ -142,6 +142,14 @@ fn expand_definition(list: &ResourceList<'_>, name: &str, scope: AlarmScope, tem
             on_aws_metric(template, "AWS/CertificateManager", Kind::Certificate, https.certificate.clone())
         })),
     }
+}
+
+/// The definition is that for daily backups.
+fn backup_alarm(network: &Network, template: &Alarm) -> Alarm {
+    let (mut alarm, hours) = (template.clone(), network.backup_overdue_hours());
+    alarm.rule.description = alarm.rule.description.replace("26 hours", &format!("{hours} hours"));
+    alarm.rule.threshold = Some(hours.into());
+    alarm
 }
 
 /// Returns the alarm `name` for the EC2 instance of `node`.

@@ -11,6 +11,7 @@ use crate::topology::layout::validation_error;
 
 const OFF: &str = "off";
 const DAILY: &str = "daily";
+const HOURLY: &str = "hourly";
 const DEFAULT_BACKUP_DAYS: u32 = 14;
 /// With one day, a backup could expire before the next one is complete.
 const BACKUP_DAYS: RangeInclusive<u32> = 2..=3650;
@@ -29,7 +30,18 @@ impl NetworkSpec {
 impl Network {
     #[must_use]
     pub fn has_backups(&self) -> bool {
-        self.draft.backups.as_deref() == Some(DAILY)
+        matches!(self.draft.backups.as_deref(), Some(DAILY | HOURLY))
+    }
+
+    #[must_use]
+    pub fn has_hourly_backups(&self) -> bool {
+        self.draft.backups.as_deref() == Some(HOURLY)
+    }
+
+    /// Returns the age in hours at which the newest backup is overdue. `terraform/alerts` has the same numbers.
+    #[must_use]
+    pub fn backup_overdue_hours(&self) -> u8 {
+        if self.has_hourly_backups() { 3 } else { 26 }
     }
 
     /// Returns the network with daily backups, unless its specification has made a choice.
@@ -111,8 +123,8 @@ fn is_email(text: &str) -> bool {
 }
 
 pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
-    if let Some(word) = draft.backups.as_deref().filter(|word| ![DAILY, OFF].contains(word)) {
-        errors.push(validation_error("backups", format!("unknown value {word:?}"), "write daily or off"));
+    if let Some(word) = draft.backups.as_deref().filter(|word| ![HOURLY, DAILY, OFF].contains(word)) {
+        errors.push(validation_error("backups", format!("unknown value {word:?}"), "write hourly, daily or off"));
     }
     if let Some(days) = draft.backup_days.filter(|days| !BACKUP_DAYS.contains(days)) {
         let fix = format!("choose {} to {}", BACKUP_DAYS.start(), BACKUP_DAYS.end());
@@ -177,7 +189,7 @@ mod tests {
 
     #[test]
     fn rejects_unknown_schedule_and_short_retention() {
-        let draft = NetworkSpec { backups: Some("hourly".to_owned()), backup_days: Some(1), ..NetworkSpec::default() };
+        let draft = NetworkSpec { backups: Some("weekly".to_owned()), backup_days: Some(1), ..NetworkSpec::default() };
         let paths: Vec<String> = Network::parse(draft).expect_err("wrong").into_iter().map(|one| one.path).collect();
         assert_eq!(paths, ["backups", "backup_days"]);
     }

@@ -74,10 +74,10 @@ pub struct NetworkSpec {
     /// Verification findings that are temporarily accepted.
     #[serde(default)]
     pub waivers: Vec<WaiverSpec>,
-    /// `daily` makes the nodes back up to a bucket; `off` is the default.
+    /// `daily` or `hourly` makes the nodes back up to a bucket; `off` is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<String>,
-    /// Days for which a daily backup is listed; `None` uses the default.
+    /// Days for which a backup is listed; `None` uses the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_days: Option<u32>,
     /// The email address or SNS topic ARN that alarms notify; `off` is the default.

@@ -342,9 +342,9 @@ allOf:
               reason: {description: Why the finding is accepted., type: *text}
               until: {description: "The date on which the waiver ends, such as 2030-01-31.", type: string}
         backups:
-          description: "Whether the nodes back up to a bucket. Default: the cluster's setting, initially daily."
-          enum: [daily, "off", null]
-        backup_days: {description: "How long daily backups are kept, 2 to 3650. Default: 14.", type: integer}
+          description: "How often the nodes back up to a bucket. Default: the cluster's setting, initially daily."
+          enum: [hourly, daily, "off", null]
+        backup_days: {description: "How long backups are kept, 2 to 3650. Default: 14.", type: integer}
         alerts: {description: "An email address or SNS topic ARN for alarms. Default: off.", type: *optional_string}
         prometheus:
           description: "The path of a Prometheus binary, which two nodes run. Default: off."

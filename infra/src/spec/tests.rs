@@ -540,8 +540,8 @@ fn renders_commented_aws_default() {
     # an AMI ID or a public SSM parameter; changing it replaces the instances one at a time
     image: "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64"
     volume_gib: 100                     # data volume of each node; can grow but not shrink
-    # backups: "daily"                  # or off; the default for a new cluster, in a bucket that `down` keeps
-    # backup_days: 14                   # retention of daily backups; the latest never expires
+    # backups: "daily"                  # or hourly, or off; they go to a bucket that `down` keeps
+    # backup_days: 14                   # retention of the backups; the latest never expires
     # alerts: "ops@example.com"         # email address or SNS topic ARN for alarms
     # prometheus: "./prometheus"        # a Linux binary, which two nodes run
     client_cidrs:                       # addresses that may connect to the load balancer

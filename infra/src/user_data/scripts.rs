@@ -73,6 +73,7 @@ fn timer_settings(network: &Network, account: &str, digests: &JobDigests, timers
         ("REGION", network.region().to_owned()),
         ("BUCKET", network.bucket(account)),
         ("BACKUP_BUCKET", if_backups(network.backup_bucket(account))),
+        ("BACKUP_HOURLY", if_backups(flag(network.has_hourly_backups()))),
         ("KVCTL_SHA256", if_backups(digests.kvctl.clone())),
         ("METRICS", flag(may_run && network.has_alerts())),
     ];

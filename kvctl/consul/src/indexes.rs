@@ -4,6 +4,9 @@
 //! therefore also grows across restarts, and stays below 2^53, which JavaScript needs. An ETag cannot serve, because
 //! clients skip a response whose index has not grown.
 //!
+//! Terraform keeps the index of its state for a whole run, and loses the state if its `cas` fails. So a transaction stores
+//! the index with the value, where the next process finds it.
+//!
 //! As in Consul, a listing has the highest index of its keys, unless that would hide a change such as a deletion.
 
 use std::num::NonZeroUsize;
@@ -46,6 +49,8 @@ pub(crate) struct ListingIndex {
 struct Seen {
     state: Fingerprint,
     index: u64,
+    /// The point in the table's history at which it was recorded. Only a stored index is lower.
+    recorded: u64,
     is_listing: bool,
 }
 
@@ -57,8 +62,9 @@ pub(crate) struct IndexTable {
 }
 
 impl IndexTable {
-    pub(crate) fn new(capacity: NonZeroUsize) -> Self {
-        Self { seen: LruCache::sparse(capacity), last_index: 0, forgotten_listings: 0 }
+    pub(crate) fn new(capacity: NonZeroUsize, now_micros: u64) -> Self {
+        // The listings of an earlier process count as forgotten.
+        Self { seen: LruCache::sparse(capacity), last_index: 0, forgotten_listings: now_micros.saturating_sub(1) }
     }
 
     pub(crate) fn begin_listing(&mut self, subject: Fingerprint) -> ListingStart {
@@ -74,22 +80,24 @@ impl IndexTable {
     }
 
     /// Returns the index of a key's state. Returns `None` if the read must be repeated: another state was recorded since it
-    /// began, and nothing says which of the two is newer.
+    /// began, and nothing says which of the two is newer. `stored` is the index that was written with the value.
     pub(crate) fn observe(
         &mut self,
         subject: Fingerprint,
         state: Fingerprint,
+        stored: Option<u64>,
         start: ReadStart,
         now_micros: u64,
     ) -> Option<u64> {
-        match self.seen.get(&subject) {
+        let earlier_index = match self.seen.get(&subject) {
             Some(seen) if seen.state == state => return Some(seen.index),
-            Some(seen) if seen.index > start.0 => return None,
-            _ => {}
-        }
+            Some(seen) if seen.recorded > start.0 => return None,
+            seen => seen.map_or(0, |seen| seen.index),
+        };
 
-        let index = self.next_index(now_micros);
-        self.record(subject, Seen { state, index, is_listing: false });
+        let recorded = self.next_index(now_micros);
+        let index = stored.filter(|stored| (earlier_index + 1..recorded).contains(stored)).unwrap_or(recorded);
+        self.record(subject, Seen { state, index, recorded, is_listing: false });
         Some(index)
     }
 
@@ -117,11 +125,11 @@ impl IndexTable {
             None if highest > self.forgotten_listings => highest,
             _ => self.next_index(now_micros),
         };
-        self.record(subject, Seen { state, index, is_listing: true });
+        self.record(subject, Seen { state, index, recorded: index, is_listing: true });
         ListingIndex { index, is_overtaken: false }
     }
 
-    fn next_index(&mut self, now_micros: u64) -> u64 {
+    pub(crate) fn next_index(&mut self, now_micros: u64) -> u64 {
         self.last_index = now_micros.max(self.last_index + 1);
         self.last_index
     }

@@ -168,6 +168,11 @@ impl Metadata {
     }
 }
 
+/// Adds the index of a transaction's write to the Content-Type of an unlocked key.
+pub(crate) fn append_index(content_type: &mut String, index: u64) {
+    append_parameter(content_type, "index", index);
+}
+
 /// Returns the value of a parameter of a Content-Type.
 pub(crate) fn parameter<'a>(content_type: Option<&'a str>, name: &str) -> Option<&'a str> {
     let mut parameters = content_type?.split(';').skip(1);

@@ -20,6 +20,13 @@ pub(crate) struct Entry {
     pub(crate) has_ttl: bool,
 }
 
+impl Entry {
+    /// Returns the index that a transaction has written with the value.
+    pub(crate) fn stored_index(&self) -> Option<u64> {
+        crate::metadata::parameter(self.content_type.as_deref(), "consul-index")?.parse().ok()
+    }
+}
+
 /// The place at which a page of a listing begins.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Position {

@@ -1,7 +1,8 @@
 //! Chooses the backup to restore from a directory that may hold several clusters and prefixes.
 //!
 //! The cluster is chosen first, then the prefix, then the newest backup. If two candidates are equally plausible, the
-//! user has to choose. The same holds if the newest backup is empty or dated in the future, and another one is not.
+//! user has to choose. The same holds if the newest backup is empty or dated in the future, and another one is not, or
+//! if it was taken soon after a sharp drop in keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,9 @@ use crate::name::{BackupEntry, BackupSeries, prefix_tag, sanitize_cluster_name};
 
 /// Clock skew that is tolerated without a warning, in microseconds: five minutes.
 const CLOCK_TOLERANCE: u64 = 5 * 60 * 1_000_000;
+
+/// A drop in keys this long before the newest backup may be the loss that a restore should undo: one day.
+const RECENT_DROP_MICROS: u64 = 24 * 60 * 60 * 1_000_000;
 
 /// The user's criteria for choosing a backup.
 #[derive(Debug, Default)]
@@ -72,6 +76,8 @@ pub enum RestoreConcern<'a> {
     },
     /// The backup follows a sharp drop in keys, which may be the loss of the cluster's predecessor.
     AfterDrop(SharpDrop<'a>),
+    /// Like `AfterDrop`, within a day. The backup before the drop is the alternative.
+    AfterRecentDrop(SharpDrop<'a>),
     /// This other backup has an earlier date but was written later.
     Backdated(&'a BackupEntry),
 }
@@ -116,13 +122,15 @@ pub fn find_restore_concerns<'a>(
     }
 
     if let Some(latest_drop) = drops::find(entries, &chosen.series).pop() {
-        concerns.push(RestoreConcern::AfterDrop(latest_drop));
+        concerns.push(drop_concern(latest_drop, chosen));
     }
     // Keys may also have been lost together with the predecessor, which the chosen cluster's own series cannot show.
     if let Some(before) = newest_other(&|entry| is_predecessor(entry) && entry.series.prefix == chosen.series.prefix)
         && drops::is_sharp(before, chosen)
     {
-        concerns.push(RestoreConcern::AfterDrop(SharpDrop { before, after: chosen }));
+        let own = entries.iter().filter(|entry| entry.series == chosen.series);
+        let first = own.min_by_key(|entry| entry.micros).unwrap_or(chosen);
+        concerns.push(drop_concern(SharpDrop { before, after: first }, chosen));
     }
 
     // A backup that was stored after the chosen one may hold newer data, although its name has an earlier time.
@@ -130,6 +138,21 @@ pub fn find_restore_concerns<'a>(
         newest_other(&|entry| is_same_cluster(entry) && is_later(entry.modified_micros, chosen.modified_micros));
     concerns.extend(backdated.map(RestoreConcern::Backdated));
     concerns
+}
+
+fn drop_concern<'a>(drop: SharpDrop<'a>, chosen: &BackupEntry) -> RestoreConcern<'a> {
+    if is_recent(drop.after, chosen) { RestoreConcern::AfterRecentDrop(drop) } else { RestoreConcern::AfterDrop(drop) }
+}
+
+fn is_recent(entry: &BackupEntry, chosen: &BackupEntry) -> bool {
+    chosen.micros.saturating_sub(entry.micros) <= RECENT_DROP_MICROS
+}
+
+/// Returns those of the [`earlier_backups`] that can show a recent drop: all within a day, and the last one before.
+#[must_use]
+pub fn before_recent_drop<'a>(earlier: &'a [BackupEntry], chosen: &BackupEntry) -> &'a [BackupEntry] {
+    let recent = earlier.iter().take_while(|entry| is_recent(entry, chosen)).count();
+    &earlier[..earlier.len().min(recent + 1)]
 }
 
 /// Returns the backups before the chosen one that cover the wanted keys, newest first. Those of an earlier cluster with
@@ -263,7 +286,24 @@ mod tests {
             let all = [good, "prod a - 2 0keys", "prod a - 3 0keys"].map(entry);
             assert_eq!(concerns_of(&all)[0], RestoreConcern::Empty { alternative: Some(&all[0]) });
             let all = [good, "prod a - 2 1keys"].map(entry);
-            assert_eq!(concerns_of(&all), [RestoreConcern::AfterDrop(SharpDrop { before: &all[0], after: &all[1] })]);
+            assert_eq!(
+                concerns_of(&all),
+                [RestoreConcern::AfterRecentDrop(SharpDrop { before: &all[0], after: &all[1] })]
+            );
+        }
+    }
+
+    #[test]
+    fn drop_is_recent_for_a_day_after_the_first_backup_that_shows_it() {
+        for good in ["prod a - 1", "prod b - 1"] {
+            for (newest, is_recent) in [("prod a - 74 1keys", true), ("prod a - 75 1keys", false)] {
+                let all = [good, "prod a - 50 1keys", newest].map(entry);
+                let concern = if is_recent { RestoreConcern::AfterRecentDrop } else { RestoreConcern::AfterDrop };
+                assert_eq!(concerns_of(&all), [concern(SharpDrop { before: &all[0], after: &all[1] })]);
+
+                let earlier = [all[1].clone(), all[0].clone()];
+                assert_eq!(before_recent_drop(&earlier, &all[2]).len(), if is_recent { 2 } else { 1 });
+            }
         }
     }
 

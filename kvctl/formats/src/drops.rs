@@ -5,6 +5,7 @@
 
 use crate::name::{BackupEntry, BackupSeries};
 
+const SHARP_PERCENT: u128 = 50;
 /// A decline continues while each backup has less than this percentage of the keys of the one before.
 const DECLINE_PERCENT: u128 = 90;
 /// Below this size, the age header and the checksums can hide whether a file holds any keys.
@@ -41,9 +42,15 @@ fn is_below(percent: u128, old: &BackupEntry, new: &BackupEntry) -> bool {
     u128::from(new_amount) * 100 < u128::from(old_amount) * percent
 }
 
+/// Whether a change from `old` to `new` keys is a sharp drop.
+#[must_use]
+pub fn is_sharp_count(old: u64, new: u64) -> bool {
+    u128::from(new) * 100 < u128::from(old) * SHARP_PERCENT
+}
+
 /// Whether `new` has fewer than half of the keys of `old`.
 pub(crate) fn is_sharp(old: &BackupEntry, new: &BackupEntry) -> bool {
-    is_below(50, old, new)
+    is_below(SHARP_PERCENT, old, new)
 }
 
 /// The sharp drops among the backups of a series, oldest first.

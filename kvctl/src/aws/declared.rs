@@ -1,4 +1,4 @@
-//! What `cluster::change` needs of a cluster in AWS in order to plan its tokens and its release.
+//! What `cluster::change` needs of a cluster in AWS in order to plan its tokens, its release and its restore.
 //!
 //! A machine without the admin token, such as the job of a pull request, reads the cluster's summary instead.
 
@@ -18,6 +18,7 @@ use crate::nodes::credentials::NodeMetrics;
 use crate::nodes::metrics::NodeReleases;
 use crate::roll::releases::release_of;
 use crate::session::Session;
+use crate::state::restore::RestoreRecord;
 
 /// Brings the state directory up to date, with the secrets that `up` needs.
 pub(crate) async fn fetch_state(session: &Session, request: &ClusterRequest) -> Result<(), CommandError> {
@@ -76,9 +77,25 @@ pub(crate) fn find_kvnode(
 }
 
 pub(crate) async fn record_revision(session: &Session, target: &AwsTarget, revision: &str) -> Result<(), CommandError> {
-    let record = async |command: AwsCommand<'_>| {
+    edit_record(session, target, || daemon_record::record_revision(target, Some(revision.to_owned()))).await
+}
+
+pub(crate) async fn record_restore(
+    session: &Session,
+    target: &AwsTarget,
+    record: RestoreRecord,
+) -> Result<(), CommandError> {
+    edit_record(session, target, || daemon_record::record_restore(target, record)).await
+}
+
+async fn edit_record(
+    session: &Session,
+    target: &AwsTarget,
+    edit: impl FnOnce() -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let edit_under_lock = async |command: AwsCommand<'_>| {
         command.transaction.lock().await?;
-        daemon_record::record_revision(target, Some(revision.to_owned()))
+        edit()
     };
-    Box::pin(state::in_transaction(session, target, SecretUse::None, record)).await
+    Box::pin(state::in_transaction(session, target, SecretUse::None, edit_under_lock)).await
 }

@@ -31,7 +31,8 @@ pub(crate) use command::{
     adopt, assess, down, plan, recorded_network, repair, status, terraform_step as terraform, up,
 };
 pub(crate) use declared::{
-    fetch_metrics, fetch_state, find_kvnode, record_releases, record_revision, recorded_releases, recorded_tokens,
+    fetch_metrics, fetch_state, find_kvnode, record_releases, record_restore, record_revision, recorded_releases,
+    recorded_tokens,
 };
 pub(crate) use engine::terraform::preview::plan as terraform_preview;
 pub(crate) use infra::provider::aws::configured_region;

@@ -143,6 +143,10 @@ impl<'a> PendingChange<'a> {
         let before = pricing::estimate_running(region, own.map(|found| &found.spec)).map_or(0.0, |it| it.cost.monthly);
         let after = pricing::estimate(region, connected.desired.iter());
         plan.cost = Some(CostChange { before, after: after.monthly, unpriced: after.unknown });
+        // The footer has this line, but the other forms have no footer.
+        if plan.has(Subject::Job) || plan.basis.is_new {
+            plan.notes.extend(pricing::describe_backup_cost(&target.network));
+        }
         plan.listing.footer = overview::render_cost(&target.network, &connected.desired);
         if is_short {
             plan.listing.next = short_plan::applying_command();

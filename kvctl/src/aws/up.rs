@@ -33,9 +33,9 @@ use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
 use crate::lifecycle::plan::{ClusterPlan, Subject};
-use crate::lifecycle::save_context;
 use crate::lifecycle::unfinished::Unfinished;
 use crate::lifecycle::up_report::UpOutcome;
+use crate::lifecycle::{closed_start, save_context};
 use crate::state::aws::RepairRecord;
 use crate::ui::Stream;
 
@@ -178,6 +178,9 @@ impl<'a, E: Engine> UpRun<'a, E> {
         let AwsCommand { session, target, transaction } = command;
         transaction.lock().await?;
         daemon_record::record_revision(target, self.options.review.begin(plan))?;
+        if let Some(record) = closed_start::begun_record(&target.dir, self.options) {
+            daemon_record::record_restore(target, record)?;
+        }
         lost_data::mark_if_new(target, &pending.resources.observed)?;
         volumes::record_observed(target, &pending.resources.observed)?;
         volumes::record(target, &pending.resources.plan)?;
@@ -185,10 +188,12 @@ impl<'a, E: Engine> UpRun<'a, E> {
         pending.jobs.begin(target, &pending.resources.observed)?;
         target.save_state_before_change(session, &connected.caller, connected.engine)?;
         transaction.record_up(connected, pending.state.shares_secrets).await?;
-        if session.restore_command.is_some() {
-            Box::pin(credentials::deliver_closed_start_mark(command, connected, pending.has_parameters())).await?;
-        }
-        Ok(())
+
+        let has_parameters = pending.has_parameters();
+        let Some(is_wanted) = closed_start::wanted_mark(&target.dir, self.options, !has_parameters) else {
+            return Ok(());
+        };
+        Box::pin(credentials::deliver_closed_start_mark(command, connected, is_wanted, has_parameters)).await
     }
 
     /// Takes the steps of a plan that is not empty.

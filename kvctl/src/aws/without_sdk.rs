@@ -31,6 +31,7 @@ use crate::nodes::credentials::NodeMetrics;
 use crate::nodes::metrics::NodeReleases;
 use crate::roll::runner::RollOptions;
 use crate::session::Session;
+use crate::state::restore::RestoreRecord;
 
 /// Returns the error that explains how to build kvctl with AWS support.
 pub(crate) fn unavailable() -> CommandError {
@@ -72,6 +73,10 @@ pub(crate) async fn record_releases(_: &Session, _: &AwsTarget, _: &NodeReleases
 }
 
 pub(crate) fn find_kvnode(_: &Session, _: &ClusterRequest, _: Option<&Path>) -> Result<PathBuf, CommandError> {
+    Err(unavailable())
+}
+
+pub(crate) async fn record_restore(_: &Session, _: &AwsTarget, _: RestoreRecord) -> Result<(), CommandError> {
     Err(unavailable())
 }
 

@@ -94,12 +94,23 @@ pub(crate) async fn run(
     let timeout = up.timeout;
     let deadline = UpDeadline::new(began, timeout, DEFAULT_TIMEOUT);
     let earlier_settings = with_engine(&target.state.settings, target.desired.draft().engine);
-    // In a restore, no node may start before the playbook has delivered the mark for a closed ring.
-    if target.state.formed && session.restore_command.is_none() && rollout.start_stopped(&stopped).await? {
+    // No node may form a ring before the playbook has added or removed the mark for a closed one.
+    let starts_closed = closed_start::starts_closed(&target.dir, up);
+    if target.state.formed && !starts_closed && !up.start_empty && rollout.start_stopped(&stopped).await? {
         target.state = HostsState::load(&target.dir)?;
     }
 
-    let run = HostsUpRun { session, ssh: &ssh, ansible, change: &change, inspections, rollout, deadline, timeout };
+    let run = HostsUpRun {
+        session,
+        ssh: &ssh,
+        ansible,
+        change: &change,
+        inspections,
+        rollout,
+        deadline,
+        timeout,
+        starts_closed,
+    };
     let workspace = run.first_workspace(&target, &stopped, &earlier_settings)?;
     if !change.absent.is_empty() {
         let absent_hosts_error = run.start_reachable_nodes(&target, &workspace).await?;
@@ -165,8 +176,11 @@ fn prepare_cluster_dir(
 
     store_binary(session, target, up.kvnode.as_deref())?;
     revision::save(&target.dir, up.review.begin(plan).as_deref())?;
+    closed_start::record(&target.dir, up)?;
     save_state_and_secrets(target)?;
-    closed_start::record_and_mark(session, &target.dir)?;
+    if let Some(is_wanted) = closed_start::wanted_mark(&target.dir, up, !target.state.formed) {
+        secrets::set_closed_start_mark(&target.dir, is_wanted)?;
+    }
     certificates::renew_as_planned(session, &target.dir, target.hosts.topology(), plan)?;
     Ok(())
 }
@@ -236,6 +250,7 @@ struct HostsUpRun<'a> {
     rollout: &'a SettingsRollout<'a, HostsSettings<'a>>,
     deadline: UpDeadline,
     timeout: Option<Duration>,
+    starts_closed: bool,
 }
 
 struct AppliedChange {
@@ -396,7 +411,7 @@ impl HostsUpRun<'_> {
             topology: desired.topology(),
             clients: &staying,
             deadline: &self.deadline,
-            starts_closed: self.session.restore_command.is_some(),
+            starts_closed: self.starts_closed,
         };
         if was_formed {
             self.await_membership(progress, &clients).await?;

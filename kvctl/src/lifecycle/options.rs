@@ -56,6 +56,8 @@ pub(crate) struct UpOptions {
     pub(crate) accept_risk: bool,
     /// Start an empty store if the cluster has lost all its data.
     pub(crate) start_empty: bool,
+    /// With `--restore-from`, the command that finishes the restore if this one does not.
+    pub(crate) restore_command: Option<String>,
     /// Each provider has its own default.
     pub(crate) timeout: Option<Duration>,
 }

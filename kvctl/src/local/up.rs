@@ -94,7 +94,7 @@ pub(crate) async fn run(
         let deadline = UpDeadline::new(began, up.timeout, default_timeout(&steps.processes));
         let progress = session.ui.progress();
         let run =
-            LocalUpRun { session, target: &target, rollout, progress, deadline, revision: up.review.begin(&plan) };
+            LocalUpRun { session, up, target: &target, rollout, progress, deadline, revision: up.review.begin(&plan) };
         run.apply(&steps.processes, &binary, up.kvnode.as_ref(), &lock).await?;
         // The leaving nodes are gone now, so the context and the report must not list them.
         target.topology = target.desired.clone();
@@ -237,6 +237,7 @@ fn refuse_taken_ports(
 /// The state of one `cluster up` run.
 struct LocalUpRun<'a> {
     session: &'a Session,
+    up: &'a UpOptions,
     target: &'a LocalTarget,
     rollout: &'a SettingsRollout<'a, LocalSettings<'a>>,
     progress: ProgressDisplay,
@@ -339,6 +340,7 @@ impl LocalUpRun<'_> {
         if previous_state.is_none() {
             dir.save(&saved)?;
         }
+        closed_start::record(dir, self.up)?;
         revision::save(dir, self.revision.as_deref())?;
         dir.save(&saved)?;
         if let Some(declared) = self.target.declared.as_ref().filter(|_| !saved.formed) {
@@ -348,7 +350,6 @@ impl LocalUpRun<'_> {
             dir.save(&saved)?;
         }
         secrets::ensure(dir, topology, saved.formed)?;
-        closed_start::record(self.session, dir)?;
         if previous_state.is_none() {
             self.progress.task("certificates, keys, tokens").done(&dir.root().display().to_string());
         }
@@ -437,7 +438,7 @@ impl LocalUpRun<'_> {
             topology,
             clients,
             deadline: &self.deadline,
-            starts_closed: self.session.restore_command.is_some(),
+            starts_closed: closed_start::starts_closed(&self.target.dir, self.up),
         }
     }
 

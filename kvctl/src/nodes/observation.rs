@@ -85,6 +85,8 @@ pub(crate) struct RollNodeReport {
     /// The reason why the node is not ready; `None` if it is ready.
     pub not_ready: Option<String>,
     pub draining: bool,
+    /// Whether the cluster serves no client until its restore has finished.
+    pub is_closed: bool,
     /// Ring epoch and its hash.
     pub epoch: (u64, String),
     /// Client requests in flight.

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use infra::topology::NodeName;
+use kvnode_api::health::RESTORE_TOPIC;
 use kvnode_api::types::{ClusterDocument, ConditionKind, NodeDocument, NodeState, PartitionsDocument};
 
 use super::metrics;
@@ -51,6 +52,7 @@ pub(crate) fn build_node_report(responses: &NodeResponses<'_>) -> RollNodeReport
         version: own_entry.map(|node| node.version.clone()).unwrap_or_default(),
         not_ready,
         draining: this.draining,
+        is_closed: metrics::parse_warning_kinds(responses.metrics, "").contains(&RESTORE_TOPIC),
         epoch: (cluster.epoch, cluster.epoch_hash.clone()),
         in_flight: this.requests_in_flight,
         clock: clock_offset(this.now_micros, responses.asked),

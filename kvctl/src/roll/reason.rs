@@ -82,6 +82,9 @@ pub(crate) enum UnsafeReason {
     /// The change would fail. Only a dry run reports this.
     #[error("{why}")]
     Rejected { why: String },
+    /// A roll may be what lets the restore continue, so only a dry run reports this.
+    #[error("the cluster serves no client, because its restore is unfinished")]
+    Closed,
     /// The roll would not get its lease. Only a dry run reports this.
     #[error("{why}")]
     NoLease { why: String, is_held: bool },
@@ -119,6 +122,7 @@ impl UnsafeReason {
     #[must_use]
     pub(crate) fn remedy(&self) -> String {
         match self {
+            Self::Closed => "unless the restore needs this roll, finish it first; see: kvctl cluster status".to_owned(),
             Self::NoRing => "form the ring: kvctl cluster up".to_owned(),
             Self::Silent { node, .. } => silent_node_remedy(node),
             Self::NotReady { node, .. } => {

@@ -9,6 +9,7 @@ use infra::topology::NodeName;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::restore::RestoreRecord;
 use super::{ClusterDir, Error, read_bounded};
 
 /// Holds the origin of a node change that is not finished.
@@ -50,6 +51,8 @@ pub(crate) struct DaemonRecord {
     /// For each node, the digest of the script that has installed its scheduled jobs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) jobs: BTreeMap<NodeName, String>,
+    #[serde(default, skip_serializing_if = "RestoreRecord::is_empty")]
+    pub(crate) restore: RestoreRecord,
     /// The fields of a later release, which another operator may use.
     #[serde(flatten)]
     pub(crate) unknown: serde_json::Map<String, serde_json::Value>,

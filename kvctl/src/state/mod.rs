@@ -14,7 +14,7 @@ mod command_error;
 pub(crate) mod hosts;
 mod kept_revocations;
 pub(crate) mod renewal;
-pub(crate) mod restore_note;
+pub(crate) mod restore;
 pub(crate) mod rotation;
 mod saved;
 pub(crate) mod secrets;

@@ -362,14 +362,16 @@ pub(crate) fn has_closed_start_mark(dir: &ClusterDir) -> bool {
     read_text(&dir.tokens_file()).ok().flatten().is_some_and(|text| tokens::has_closed_start_mark(&text))
 }
 
-/// Adds that mark to the token file. It stays there, because it has no effect on a ring that exists.
-pub(crate) fn add_closed_start_mark(dir: &ClusterDir) -> Result<(), Error> {
-    let path = dir.tokens_file();
-    let text = read_text(&path)?.ok_or_else(|| Error::Lost { path: path.clone() })?;
-    if tokens::has_closed_start_mark(&text) {
+/// Adds that mark to the token file, or removes it.
+pub(crate) fn set_closed_start_mark(dir: &ClusterDir, is_wanted: bool) -> Result<(), Error> {
+    if has_closed_start_mark(dir) == is_wanted {
         return Ok(());
     }
-    Ok(write_private(&path, [tokens::CLOSED_START_MARK, &text].concat().as_bytes())?)
+    let path = dir.tokens_file();
+    let text = read_text(&path)?.ok_or_else(|| Error::Lost { path: path.clone() })?;
+    let others: String = text.split_inclusive('\n').filter(|line| !tokens::has_closed_start_mark(line)).collect();
+    let mark = if is_wanted { tokens::CLOSED_START_MARK } else { "" };
+    Ok(write_private(&path, [mark, &others].concat().as_bytes())?)
 }
 
 /// The token that contexts use; none if its file is missing.

@@ -8,12 +8,13 @@ use std::process::Command;
 use infra::user_data::scripts;
 
 const FAKES: &str = r#"
-CLUSTER=kv REGION=r BUCKET=b BACKUP_BUCKET=backups METRICS=yes
+CLUSTER=kv REGION=r BUCKET=b BACKUP_BUCKET=backups BACKUP_HOURLY=${HOURLY:-} METRICS=yes
 KVCTL_SHA256=$(sha256sum <"$ROOT/usr/local/lib/kvstore/kvctl" | cut -d ' ' -f 1)
 systemctl() { case "$*" in *NRestarts*) echo 0 ;; esac; }
 aws() {
     case "$*" in
         *list-objects*latest/*) cat "$ROOT/latest" ;;
+        *list-objects*daily/*) cat "$ROOT/daily" 2>/dev/null || echo None ;;
         *list-objects*) echo None ;;
         *put-metric-data*) echo "$*" ;;
         *) return 1 ;;
@@ -42,6 +43,11 @@ fn new_instance_continues_the_backup_age() {
         let published = String::from_utf8_lossy(&output.stdout).into_owned();
         published.split_once("BackupAgeHours,Value=").map(|(_, hours)| hours.trim().to_owned()).unwrap_or_default()
     };
+    // Only a job that finds the backup due looks at the store, which is empty and so resets the age.
+    let job = |minutes: u32, is_hourly: &str| {
+        let newest = format!(r#"echo "$(date -Iseconds -d '{minutes} minutes ago') 9 daily/one" >daily"#);
+        format!("{newest}; touch -d '5 hours ago' etc/kvstore/backed-up; HOURLY={is_hourly} bash jobs backup")
+    };
     let backup = r#"echo "$(date -Iseconds -d '30 hours ago') 9 latest/one" >latest"#;
     for (commands, hours) in [
         (format!("mkdir -p var/lib/kvnode; echo 503 >ready; echo None >latest; {NEW_INSTANCE}"), "0"),
@@ -52,6 +58,9 @@ fn new_instance_continues_the_backup_age() {
         // The new volume is empty until its rebuild.
         ("bash jobs backup".into(), "30"),
         ("echo 200 >ready; bash jobs backup".into(), "0"),
+        (job(49, "yes"), "5"),
+        (job(51, "yes"), "0"),
+        (job(51, ""), "5"),
         ("rm etc/kvstore/backed-up".into(), ""),
     ] {
         assert_eq!(age_after(&commands), hours, "{commands}");

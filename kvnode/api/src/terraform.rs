@@ -36,7 +36,7 @@ pub struct Lock {
     pub serial: Option<u64>,
 }
 
-/// Metadata of a state write. It is only displayed, and never used to order versions.
+/// Metadata of a state write. It is never used to order versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteInfo {
     /// The wall clock of the node that received the state.
@@ -71,6 +71,9 @@ pub struct RunHistory {
     pub has_saved_version: bool,
     /// Fingerprints of the locks of the last runs that ended, newest first.
     pub ended: Vec<u64>,
+    /// The serial of the state, if the last write had no lock. Taking the lock clears this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unlocked_serial: Option<u64>,
 }
 
 impl RunHistory {

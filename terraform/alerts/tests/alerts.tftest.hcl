@@ -26,3 +26,15 @@ run "existing_topic_and_instance_storage" {
     error_message = "other instances are recovered"
   }
 }
+
+run "overdue_alarm_follows_the_schedule" {
+  command = plan
+  variables {
+    backups        = true
+    hourly_backups = true
+  }
+  assert {
+    condition     = local.alarms.backup.threshold == 3 && strcontains(local.alarms.backup.description, " 3 hours")
+    error_message = "an hourly backup is overdue after three hours"
+  }
+}

@@ -118,13 +118,13 @@ fn write_backups_and_alerts(text: &mut YamlWriter, draft: &NetworkSpec) {
         "backups",
         draft.backups.as_deref(),
         "daily",
-        "or off; the default for a new cluster, in a bucket that `down` keeps",
+        "or hourly, or off; they go to a bucket that `down` keeps",
     );
     text.optional_unquoted(
         "backup_days",
         draft.backup_days,
         "14",
-        "retention of daily backups; the latest never expires",
+        "retention of the backups; the latest never expires",
     );
     text.optional("alerts", draft.alerts.as_deref(), "ops@example.com", "email address or SNS topic ARN for alarms");
     text.optional("prometheus", draft.prometheus.as_deref(), "./prometheus", "a Linux binary, which two nodes run");

@@ -93,7 +93,7 @@ impl<S: Store> Engine<S> {
                     listing.claimed.insert(entry.key.clone(), entry.etag.clone());
                 }
                 let Some(state) = self.visible_state_of(store, &entry, &sessions) else { continue };
-                match self.index_of(&entry.key, Some((&entry.etag, &state)), start) {
+                match self.index_of(&entry.key, Some((&entry.etag, &state)), entry.stored_index(), start) {
                     Some(index) => listing.keys.push(VisibleKey { key: entry.key, state, index }),
                     None => listing.keys.extend(self.read_key(store, &entry.key).await?.keys),
                 }

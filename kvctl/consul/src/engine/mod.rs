@@ -67,7 +67,7 @@ impl<S: Store> Engine<S> {
     pub(crate) fn new(sessions: SessionPrefix, now: impl Fn() -> Instant + Send + Sync + 'static) -> Self {
         Self {
             sessions,
-            indexes: Mutex::new(IndexTable::new(MAX_INDEXES)),
+            indexes: Mutex::new(IndexTable::new(MAX_INDEXES, clock::wall_micros())),
             ended: Mutex::new(LruCache::sparse(MAX_ENDED_SESSIONS)),
             unsettled: Mutex::default(),
             keys_to_sweep: Mutex::new(LruCache::sparse(MAX_KEYS_TO_SWEEP)),

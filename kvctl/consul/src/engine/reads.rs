@@ -112,7 +112,8 @@ impl<S: Store> Engine<S> {
 
             let state = entry.as_ref().and_then(|entry| self.visible_state_of(store, entry, &sessions));
             let etag = entry.as_ref().map(|entry| entry.etag.as_str());
-            if let Some(index) = self.index_of(key, etag.zip(state.as_ref()), start) {
+            let stored = entry.as_ref().and_then(Entry::stored_index);
+            if let Some(index) = self.index_of(key, etag.zip(state.as_ref()), stored, start) {
                 let keys = state.map(|state| VisibleKey { key: key.to_vec(), state, index });
                 return Ok(Snapshot { keys: keys.into_iter().collect(), index, ..Snapshot::default() });
             }
@@ -167,10 +168,16 @@ impl<S: Store> Engine<S> {
     }
 
     /// Returns the index of a key with this ETag and state, or of its absence. Returns `None` if it must be read again.
-    pub(super) fn index_of(&self, key: &[u8], visible: Option<(&str, &KeyState)>, start: ReadStart) -> Option<u64> {
+    pub(super) fn index_of(
+        &self,
+        key: &[u8],
+        visible: Option<(&str, &KeyState)>,
+        stored: Option<u64>,
+        start: ReadStart,
+    ) -> Option<u64> {
         let (etag, is_held) = visible.map_or(("", false), |(etag, state)| (etag, state.session().is_some()));
         let subject = Fingerprint::of([b"key", key]);
         let state = Fingerprint::of([etag.as_bytes(), &[is_held.into()]]);
-        self.indexes.lock().observe(subject, state, start, clock::wall_micros())
+        self.indexes.lock().observe(subject, state, stored, start, clock::wall_micros())
     }
 }

@@ -5,12 +5,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use kvnode_runtime::clock;
+
 use super::claims::{KeyWrite, StoredRecord};
 use super::sessions::SessionState;
 use super::{Engine, Safeguard, Subject, VisibleKey};
 use crate::failure::{Denial, Failure};
 use crate::indexes::ReadStart;
-use crate::metadata::Claim;
+use crate::metadata::{self, Claim};
 use crate::rules::{Holder, Situation, Write};
 use crate::session::SessionId;
 use crate::store::{Change, Entry, Store};
@@ -29,6 +31,7 @@ struct Request<'a> {
     steps: &'a [Step],
     /// Whether the key is given an index, for `cas` or for the results. Without one there are no results.
     needs_index: bool,
+    is_transaction: bool,
     began: Instant,
 }
 
@@ -49,7 +52,13 @@ impl<S: Store> Engine<S> {
     /// Returns Consul's `true` or `false`.
     pub(crate) async fn write(&self, store: &S, key: &[u8], write: &Write) -> Result<bool, Failure> {
         let steps = [Step::Write(write.clone())];
-        let request = Request { key, steps: &steps, needs_index: write.cas().is_some(), began: (self.now)() };
+        let request = Request {
+            key,
+            steps: &steps,
+            needs_index: write.cas().is_some(),
+            is_transaction: false,
+            began: (self.now)(),
+        };
         match self.run(store, &request).await? {
             Ok(_) => Ok(true),
             Err(refusal) => refusal.failure.map_or(Ok(false), Err),
@@ -58,7 +67,7 @@ impl<S: Store> Engine<S> {
 
     /// Applies all steps or none.
     pub(crate) async fn transact(&self, store: &S, key: &[u8], steps: &[Step]) -> Result<Outcome, Failure> {
-        self.run(store, &Request { key, steps, needs_index: true, began: (self.now)() }).await
+        self.run(store, &Request { key, steps, needs_index: true, is_transaction: true, began: (self.now)() }).await
     }
 
     async fn run(&self, store: &S, request: &Request<'_>) -> Result<Outcome, Failure> {
@@ -100,11 +109,19 @@ impl<S: Store> Engine<S> {
             }
         };
 
-        let Some(etag) = self.commit(store, request, &before, &plan).await? else { return Ok(Attempt::Conflict) };
+        // The Content-Type of a locked key has no room for an index, and its lock can end without a write.
+        let is_unlocked = plan.after.stored.as_ref().is_some_and(|key| key.holder == Holder::Nobody);
+        let stores_index = request.is_transaction && plan.changes_key && is_unlocked;
+        let index = stores_index.then(|| self.indexes.lock().next_index(clock::wall_micros()));
+
+        let Some(etag) = self.commit(store, request, &before, &plan, index).await? else {
+            return Ok(Attempt::Conflict);
+        };
         if steps.iter().any(Step::affects_lock) {
             self.sweep_after_write(store, key, plan.after.holder());
         }
-        let results = if request.needs_index { self.results_of(key, &before, plan, &etag, start) } else { Vec::new() };
+        let results =
+            if request.needs_index { self.results_of(key, &before, plan, (&etag, index), start) } else { Vec::new() };
         Ok(Attempt::Done(Ok(results)))
     }
 
@@ -141,7 +158,8 @@ impl<S: Store> Engine<S> {
         };
         if request.needs_index {
             let etag = entry.as_ref().map(|entry| entry.etag.as_str());
-            let Some(index) = self.index_of(key, etag.zip(situation.visible()), start) else { return Ok(None) };
+            let stored = entry.as_ref().and_then(Entry::stored_index);
+            let Some(index) = self.index_of(key, etag.zip(situation.visible()), stored, start) else { return Ok(None) };
             situation.index = Some(index);
         }
         for id in steps.iter().filter_map(Step::acquirer) {
@@ -166,6 +184,7 @@ impl<S: Store> Engine<S> {
         request: &Request<'_>,
         before: &Before,
         plan: &Plan,
+        index: Option<u64>,
     ) -> Result<Option<String>, Failure> {
         let Request { key, steps, .. } = *request;
         let etag = before.entry.as_ref().map(|entry| entry.etag.as_str());
@@ -190,10 +209,10 @@ impl<S: Store> Engine<S> {
             return Ok(Some(etag.unwrap_or_default().to_owned()));
         }
 
-        let change = plan.after.stored.as_ref().map_or(Change::Delete, |key| Change::Put {
-            value: key.value.clone(),
-            content_type: key.metadata().encode(&self.sessions),
-            ttl: None,
+        let change = plan.after.stored.as_ref().map_or(Change::Delete, |key| {
+            let mut content_type = key.metadata().encode(&self.sessions);
+            index.into_iter().for_each(|index| metadata::append_index(&mut content_type, index));
+            Change::Put { value: key.value.clone(), content_type, ttl: None }
         });
         let acquires = steps.iter().any(|step| step.acquirer().is_some()) && !self.skips(Safeguard::RecordClaims);
         let write = KeyWrite { key, etag, change };
@@ -207,9 +226,17 @@ impl<S: Store> Engine<S> {
     }
 
     /// Gives the written key an index, with which Terraform makes its next `cas`.
-    fn results_of(&self, key: &[u8], before: &Before, plan: Plan, etag: &str, start: ReadStart) -> Vec<VisibleKey> {
+    fn results_of(
+        &self,
+        key: &[u8],
+        before: &Before,
+        plan: Plan,
+        (etag, stored): (&str, Option<u64>),
+        start: ReadStart,
+    ) -> Vec<VisibleKey> {
         // If a later state has been seen already, the old index serves as well: a `cas` fails with either.
-        let written = self.index_of(key, Some(etag).zip(plan.after.visible()), start).or(before.situation.index);
+        let written =
+            self.index_of(key, Some(etag).zip(plan.after.visible()), stored, start).or(before.situation.index);
         let number = |result: transaction::StepResult| VisibleKey {
             key: key.to_vec(),
             index: result.index.or(written).unwrap_or_default(),

@@ -8,6 +8,7 @@ use super::fake::{FakeStore, Proxy, TTL, prefix, put, run, set};
 use crate::indexes::{Fingerprint, IndexTable};
 use crate::rules::{PutAction, Write};
 use crate::session::Behavior;
+use crate::transaction::Step;
 
 fn fingerprint(number: usize) -> Fingerprint {
     Fingerprint::of([number.to_le_bytes()])
@@ -17,7 +18,7 @@ proptest! {
     /// Each step changes the key, begins a read, or ends one of the reads under way.
     #[test]
     fn a_newer_state_has_a_higher_index(steps in prop::collection::vec((0..3, any::<usize>(), 0..50_u64), 0..80)) {
-        let mut table = IndexTable::new(NonZeroUsize::MIN);
+        let mut table = IndexTable::new(NonZeroUsize::MIN, 0);
         let mut version = 0;
         let mut reads = Vec::new();
         let mut responses: Vec<(usize, u64)> = Vec::new();
@@ -28,7 +29,7 @@ proptest! {
                 reads.push((table.begin_read(), version));
             } else {
                 let (start, seen) = reads.swap_remove(choice % reads.len());
-                let index = table.observe(fingerprint(0), fingerprint(seen), start, now);
+                let index = table.observe(fingerprint(0), fingerprint(seen), (choice % 2 == 0).then_some(choice as u64 % 60), start, now);
                 responses.extend(index.map(|index| (seen, index)));
             }
         }
@@ -47,13 +48,13 @@ proptest! {
         capacity in 3..8_usize,
         steps in prop::collection::vec((0..4, 0..3_usize), 0..60),
     ) {
-        let mut table = IndexTable::new(NonZeroUsize::new(capacity).unwrap());
+        let mut table = IndexTable::new(NonZeroUsize::new(capacity).unwrap(), 0);
         let mut versions = [None; 3];
         let mut last: Option<([Option<usize>; 3], u64)> = None;
         let mut has_deletion = false;
         for (number, (action, key)) in steps.into_iter().enumerate() {
             let get = |table: &mut IndexTable, key: usize| {
-                table.observe(fingerprint(key), fingerprint(versions[key]?), table.begin_read(), 0)
+                table.observe(fingerprint(key), fingerprint(versions[key]?), None, table.begin_read(), 0)
             };
             match action {
                 0 => versions[key] = Some(number),
@@ -78,8 +79,9 @@ proptest! {
 
 #[test]
 fn a_forgotten_key_gets_a_higher_index() {
-    let mut table = IndexTable::new(NonZeroUsize::MIN);
-    let indexes = [1, 1, 2, 1].map(|key| table.observe(fingerprint(key), fingerprint(0), table.begin_read(), 100));
+    let mut table = IndexTable::new(NonZeroUsize::MIN, 0);
+    let indexes =
+        [1, 1, 2, 1].map(|key| table.observe(fingerprint(key), fingerprint(0), None, table.begin_read(), 100));
     assert_eq!(indexes, [100, 100, 101, 102].map(Some));
     assert_eq!([0, 102, 103].map(|index| table.may_have_issued(index)), [false, true, false]);
 }
@@ -109,4 +111,30 @@ fn only_a_visible_change_raises_the_index_of_a_key_and_its_listing() {
 
     let cas = Some(run(proxy.engine.read(&store, &prefix(""))).unwrap().keys[0].index);
     assert_eq!(["a", "b"].map(|value| proxy.write("k", &put(value, PutAction::Set { cas }))), [Ok(true), Ok(false)]);
+}
+
+#[test]
+fn index_of_a_transaction_outlives_the_proxy_until_the_key_changes() {
+    let save = |proxy: &Proxy, value: &str, cas: u64| {
+        let steps = [Step::Write(put(value, PutAction::Set { cas: Some(cas) }))];
+        run(proxy.engine.transact(&proxy.store, b"k", &steps)).unwrap().ok().map(|results| results[0].index)
+    };
+    for change in ["none", "put", "transaction", "delete"] {
+        let store = FakeStore::default();
+        let first = Proxy::new(&store, None);
+        let index = save(&first, "1", 0).unwrap();
+        first.write("other", &set("x")).unwrap();
+        let listing = run(first.engine.read(&store, &prefix(""))).unwrap().index;
+        match change {
+            "put" => assert_eq!(first.write("k", &set("2")), Ok(true)),
+            "transaction" => assert!(save(&first, "2", index).is_some()),
+            "delete" => assert_eq!(first.write("k", &Write::Delete { cas: None }), Ok(true)),
+            _ => {}
+        }
+        first.write("other", &Write::Delete { cas: None }).unwrap();
+
+        let restarted = Proxy::new(&store, None);
+        assert!(run(restarted.engine.read(&store, &prefix(""))).unwrap().index > listing, "{change}");
+        assert_eq!(save(&restarted, "3", index).is_some(), change == "none", "{change}");
+    }
 }

@@ -1,9 +1,9 @@
-//! Validates the entries of every format in the same way, writes the valid ones, and keeps the errors and warnings.
+//! Validates the entries of every format in the same way, writes the valid ones, and keeps the errors and refusals.
 //!
 //! Keys are written in one canonical encoding, so that `a/b` and `a%2Fb` are recognised as duplicates.
-//! Errors and warnings are bounded; beyond the bound they are only counted.
+//! Errors and refusals are bounded. Nothing is only a warning: a file is either stored as it was meant, or refused.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Write};
 
@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::{ConversionReport, ConvertOptions, Error};
 
-/// Maximum number of errors, and of unknown field names, that are reported.
+/// Maximum number of errors, and of reasons for a refusal, that are reported.
 const MAX_REPORTED: usize = 20;
 /// Maximum number of characters of a field name that a message quotes.
 const MAX_FIELD_NAME_CHARS: usize = 40;
@@ -26,6 +26,11 @@ const MISNAMED_FIELDS: [(&[&str], &str); 3] = [
     (&["contenttype"], "content_type"),
     (&["contentencoding"], "content_encoding"),
 ];
+/// Fields that describe an entry to people, without case and separators. Any other unknown field may be a setting.
+const DESCRIPTIVE_FIELDS: &str = "author comment comments created createdat createdby description id index modified \
+    modifiedat note notes number owner remark remarks row updated updatedat updatedby";
+/// By convention, a field of JSON that begins with one of these is a comment.
+const COMMENT_MARKS: [&str; 2] = ["//", "#"];
 /// Some readers end a line at a lone CR, and others keep it in the value.
 pub(super) const STRAY_CR: &str =
     "there is a carriage return inside the line; use one kind of line ending, or quote the value";
@@ -63,9 +68,8 @@ pub(super) struct EntryCollector<'a> {
     write_error: Option<io::Error>,
     report: ConversionReport,
     last_key: Vec<u8>,
-    /// The first position and the count of each kind of warning.
-    entry_warnings: BTreeMap<&'static str, (InputPosition, u64)>,
-    unknown: BTreeSet<String>,
+    /// The first position and the count of each kind of ambiguity.
+    ambiguities: BTreeMap<String, (InputPosition, u64)>,
 }
 
 impl<'a> EntryCollector<'a> {
@@ -76,8 +80,7 @@ impl<'a> EntryCollector<'a> {
             write_error: None,
             report: ConversionReport::default(),
             last_key: Vec::new(),
-            entry_warnings: BTreeMap::new(),
-            unknown: BTreeSet::new(),
+            ambiguities: BTreeMap::new(),
         }
     }
 
@@ -120,16 +123,15 @@ impl<'a> EntryCollector<'a> {
         Ok(())
     }
 
-    /// Counts an entry to which a warning applies.
-    pub(super) fn warn_at(&mut self, place: InputPosition, warning: &'static str) {
-        let (_, count) = self.entry_warnings.entry(warning).or_insert((place, 0));
-        *count += 1;
-    }
-
-    /// Adds a warning about the whole file.
-    pub(super) fn warn(&mut self, warning: String) {
-        if self.report.warnings.len() < MAX_REPORTED {
-            self.report.warnings.push(warning);
+    /// Refuses the file, unless the user accepts kvctl's `reading` of an entry that may be meant differently.
+    pub(super) fn refuse_ambiguous(&mut self, place: InputPosition, reading: &str) {
+        if self.options.intent.allows_ambiguous {
+            return;
+        }
+        if let Some((_, count)) = self.ambiguities.get_mut(reading) {
+            *count += 1;
+        } else if self.ambiguities.len() < MAX_REPORTED {
+            self.ambiguities.insert(reading.to_owned(), (place, 1));
         }
     }
 
@@ -147,14 +149,20 @@ impl<'a> EntryCollector<'a> {
         }
     }
 
-    /// Notes a field that is ignored, or refuses it if the key would lack a setting that it asks for.
-    pub(super) fn unknown_field(&mut self, name: &str) {
+    /// Handles a field that has a value, which the import would not store.
+    pub(super) fn unknown_field(&mut self, place: InputPosition, name: &str) {
         let letters = name.to_ascii_lowercase().replace(['_', '-', ' '], "");
-        if let Some((_, known)) = MISNAMED_FIELDS.iter().find(|(spellings, _)| spellings.contains(&letters.as_str())) {
-            return self.refuse(format!("the field {name:?} would be ignored; remove it, or write {known}"));
+        let is_descriptive = DESCRIPTIVE_FIELDS.split(' ').any(|field| field == letters);
+        if is_descriptive || COMMENT_MARKS.iter().any(|mark| name.starts_with(mark)) {
+            return;
         }
-        if self.unknown.len() < MAX_REPORTED {
-            self.unknown.insert(name.chars().take(MAX_FIELD_NAME_CHARS).collect());
+
+        let name: String = name.chars().take(MAX_FIELD_NAME_CHARS).collect();
+        match MISNAMED_FIELDS.iter().find(|(spellings, _)| spellings.contains(&letters.as_str())) {
+            Some((_, known)) => {
+                self.refuse(format!("the field {name:?} would be ignored; remove it, or write {known}"));
+            }
+            None => self.refuse_ambiguous(place, &format!("the unknown field {name:?} would be ignored")),
         }
     }
 
@@ -162,12 +170,12 @@ impl<'a> EntryCollector<'a> {
         if let Some(error) = self.write_error.or_else(|| self.out.flush().err()) {
             return Err(Error::Write(error));
         }
-        for (warning, (place, count)) in self.entry_warnings {
-            let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
-            self.report.warnings.push(format!("{place}{more}: {warning}"));
+        for (reading, (place, count)) in &self.ambiguities {
+            let more = if *count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+            self.report.refusals.push(format!("{place}{more}: {reading}"));
         }
-        if !self.unknown.is_empty() {
-            self.report.warnings.push(format!("unknown fields are ignored: {:?}", self.unknown));
+        if !self.ambiguities.is_empty() {
+            self.report.refusals.push("correct the file, or accept this reading with --allow-ambiguous".to_owned());
         }
         Ok(self.report)
     }

@@ -4,7 +4,7 @@
 //! ends before a `#` that follows a space. Variables are not expanded: an import must not depend on the environment.
 //!
 //! The format has no standard. These rules follow the majority of python-dotenv, npm's dotenv, `sh` and Docker Compose,
-//! and a value that was probably written for other rules gets a warning.
+//! and a value that was probably written for other rules is refused as ambiguous.
 
 use std::collections::BTreeSet;
 use std::io::BufRead;
@@ -13,12 +13,12 @@ use super::Error;
 use super::collector::{EntryCollector, ImportEntry, InputPosition, STRAY_CR, decode_text_value, decode_utf8};
 use crate::input::{BoundedLines, MAX_ENTRY_BYTES};
 
-const UNEXPANDED: &str = "${...}, $NAME, $(...) and $$ are stored as written; variables are not expanded";
-const KEPT_BACKSLASH: &str =
-    r"a backslash is stored as written, but some programs read it as an escape; in double quotes, \\ is one backslash";
-const KEPT_QUOTES: &str = "backticks and $'...' are stored as written; to quote a value, use ' or \"";
-const ESCAPE_IN_PATH: &str = r"\n, \r or \t became a control character; if the value is a path, use single quotes";
-const DOUBTFUL_COMMENT: &str = "the text from # on is dropped as a comment; to keep it, quote the whole value";
+const UNEXPANDED: &str = "${...}, $NAME, $(...) and $$ would not be expanded; write the value itself, in single quotes";
+const KEPT_BACKSLASH: &str = r"a backslash would be stored as written, but some programs read it as an escape; in double quotes, \\ is one backslash";
+const KEPT_QUOTES: &str = "backticks and $'...' would be stored as written; to quote a value, use ' or \"";
+const ESCAPE_IN_PATH: &str =
+    r"\n, \r or \t would become a control character; if the value is a path, use single quotes";
+const DOUBTFUL_COMMENT: &str = "the text from # on would be dropped as a comment; to keep it, quote the whole value";
 const TEXT_AFTER_QUOTE: &str =
     r#"there is text after the closing quote; put the whole value in double quotes, and write " inside it as \""#;
 
@@ -94,31 +94,31 @@ fn parse_line(place: InputPosition, line: &str, collector: &mut EntryCollector<'
     let (value, comment) = rest.split_at(comment_start.unwrap_or(rest.len()));
     let value = value.trim();
 
-    warn_about_unquoted(place, value, comment, collector);
+    check_unquoted(place, value, comment, collector);
 
     let entry = if rest.contains('\r') { Err(STRAY_CR.to_owned()) } else { build_entry(collector, name, value) };
     collector.record(place, entry);
     None
 }
 
-/// Warns about an unquoted value that other programs would read differently.
-fn warn_about_unquoted(place: InputPosition, value: &str, comment: &str, collector: &mut EntryCollector<'_>) {
+/// Refuses an unquoted value that other programs would read differently.
+fn check_unquoted(place: InputPosition, value: &str, comment: &str, collector: &mut EntryCollector<'_>) {
     let has_variable = value.split('$').skip(1).any(starts_expansion) || value.contains("$$");
     if has_variable {
-        collector.warn_at(place, UNEXPANDED);
+        collector.refuse_ambiguous(place, UNEXPANDED);
     }
     let has_unsupported_quotes = value.starts_with('`') || value.starts_with("$'");
     if has_unsupported_quotes {
-        collector.warn_at(place, KEPT_QUOTES);
+        collector.refuse_ambiguous(place, KEPT_QUOTES);
     }
     let has_shell_escape =
         value.split('\\').skip(1).any(|after| after.is_empty() || after.starts_with([' ', '\'', '"', '#']));
     if has_shell_escape {
-        collector.warn_at(place, KEPT_BACKSLASH);
+        collector.refuse_ambiguous(place, KEPT_BACKSLASH);
     }
     let has_open_quote = value.matches('"').count() % 2 == 1;
     if has_open_quote && comment.contains('"') {
-        collector.warn_at(place, DOUBTFUL_COMMENT);
+        collector.refuse_ambiguous(place, DOUBTFUL_COMMENT);
     }
 }
 
@@ -158,16 +158,16 @@ fn close_quote(open: &UnclosedValue, after: &str, collector: &mut EntryCollector
     }
 
     if after.starts_with('#') {
-        collector.warn_at(open.place, DOUBTFUL_COMMENT);
+        collector.refuse_ambiguous(open.place, DOUBTFUL_COMMENT);
     }
     if open.quote == '\'' {
         if open.value.ends_with('\\') || open.value.contains(r"\\") {
-            collector.warn_at(open.place, KEPT_BACKSLASH);
+            collector.refuse_ambiguous(open.place, KEPT_BACKSLASH);
         }
         return build_entry(collector, &open.name, &open.value);
     }
-    let (value, warnings) = unescape(&open.value);
-    warnings.into_iter().for_each(|warning| collector.warn_at(open.place, warning));
+    let (value, ambiguities) = unescape(&open.value);
+    ambiguities.into_iter().for_each(|reading| collector.refuse_ambiguous(open.place, reading));
     build_entry(collector, &open.name, &value)
 }
 
@@ -180,10 +180,10 @@ fn has_text_after_quote(open: &UnclosedValue, after: &str) -> bool {
     is_cut_short || has_trailing_text
 }
 
-/// The value of the text between double quotes, and its warnings.
+/// The value of the text between double quotes, and the ways in which it is ambiguous.
 fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
     let mut value = String::new();
-    let mut warnings = BTreeSet::new();
+    let mut ambiguities = BTreeSet::new();
     let mut rest = text.chars();
     let mut has_control = false;
     // A path such as `C:\new` has a drive letter, followed by what looks like an escape.
@@ -191,7 +191,7 @@ fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
 
     while let Some(letter) = rest.next() {
         if letter == '$' && starts_expansion(rest.as_str()) {
-            warnings.insert(UNEXPANDED);
+            ambiguities.insert(UNEXPANDED);
         }
 
         let escaped = if letter == '\\' { rest.next() } else { None };
@@ -207,7 +207,7 @@ fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
                 seems_path = true;
                 let is_escape_in_other_parsers = "abfv0'`\n".contains(other);
                 if is_escape_in_other_parsers {
-                    warnings.insert(KEPT_BACKSLASH);
+                    ambiguities.insert(KEPT_BACKSLASH);
                 }
                 value.extend(['\\', other]);
             }
@@ -216,9 +216,9 @@ fn unescape(text: &str) -> (String, BTreeSet<&'static str>) {
 
     // An escaped quote shows that the author knows about escapes.
     if has_control && seems_path && !value.contains('"') {
-        warnings.insert(ESCAPE_IN_PATH);
+        ambiguities.insert(ESCAPE_IN_PATH);
     }
-    (value, warnings)
+    (value, ambiguities)
 }
 
 fn build_entry(collector: &EntryCollector<'_>, name: &str, value: &str) -> Result<ImportEntry, String> {

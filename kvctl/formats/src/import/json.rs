@@ -22,10 +22,12 @@ const EXPECTED_OBJECT: &str = r#"expected an object such as {"key":"name","value
 const PLAIN_TEXT_HINT: &str = r#"for plain text, name the field "value_text" or add --values text"#;
 const LOOKS_LIKE_TEXT: &str = "\"value\" is valid base64, but looks like plain text; name the field \"value_text\", or \
     add --values text or --values base64";
+const MERGED_NAMESPACES: &str = "the keys of several namespaces or partitions would be merged, and replace each other; \
+    import each one by itself, with --add-prefix";
 /// Fields that must not be repeated. Others may be, such as `"//"` for comments.
 const STORED_FIELDS: [&str; 6] = ["key", "value", "value_text", "content_type", "content_encoding", "expires_at"];
-/// Fields of `kvctl kv list`, in which `text` is the key.
-const LISTING_FIELDS: [&str; 3] = ["text", "etag", "size"];
+/// Fields that `kvctl kv list` and `kvctl kv get` print as JSON. `text` is the key.
+const LISTING_FIELDS: [&str; 5] = ["text", "etag", "size", "version", "epoch"];
 /// Longest value that is suspected to be plain text. Longer ones are rarely valid base64 by accident.
 const MAX_SUSPECT_TEXT_BYTES: usize = 64;
 
@@ -33,6 +35,7 @@ const MAX_SUSPECT_TEXT_BYTES: usize = 64;
 pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
     let mut lines = BoundedLines::new(source);
     let mut current_backup = None::<BackupVerifier>;
+    let mut header = InputPosition::Line(1);
     let mut intact_lines = 0;
     while let Some((number, raw)) = lines.next()? {
         let place = InputPosition::Line(number);
@@ -43,9 +46,10 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
         let line = text_file::line_content(raw);
         if line.starts_with(backup::HEADER_PREFIX) {
             if let Some(previous_backup) = &current_backup {
-                finish_backup(previous_backup, collector);
+                finish_backup(header, previous_backup, collector);
             }
             current_backup = Some(BackupVerifier::default());
+            header = place;
         }
         if line.trim_ascii().is_empty() {
             continue;
@@ -53,7 +57,11 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
 
         let unfinished_backup = current_backup.as_mut().filter(|verifier| verifier.end.is_none());
         let Some(verifier) = unfinished_backup else {
-            read_unverified_line(place, line, collector);
+            if is_cut_off(raw) {
+                collector.refuse_partial(&format!("{place} is cut off, as after an export that failed"));
+            } else {
+                read_unverified_line(place, line, collector);
+            }
             continue;
         };
 
@@ -68,9 +76,14 @@ pub(super) fn read_lines(source: impl BufRead, collector: &mut EntryCollector<'_
     }
 
     if let Some(last_backup) = &current_backup {
-        finish_backup(last_backup, collector);
+        finish_backup(header, last_backup, collector);
     }
     Ok(())
+}
+
+/// Whether the file ends in the middle of this line's JSON.
+fn is_cut_off(line: &[u8]) -> bool {
+    !line.ends_with(b"\n") && serde_json::from_slice::<IgnoredAny>(line).is_err_and(|error| error.is_eof())
 }
 
 /// Reads a line that is not part of a backup.
@@ -80,7 +93,7 @@ fn read_unverified_line(place: InputPosition, line: &[u8], collector: &mut Entry
         return;
     }
     let value = decode_utf8(line).and_then(|text| serde_json::from_str(text).map_err(|error| syntax_error(&error)));
-    let entry = value.and_then(|value| parse_native_entry(value, collector));
+    let entry = value.and_then(|value| parse_native_entry(place, value, collector));
     collector.record(place, entry);
 }
 
@@ -95,8 +108,8 @@ fn decode_backup_line(line: kvclient::line::Line) -> Result<ImportEntry, String>
 }
 
 /// Reports the unknown fields of a backup that has been read, and a missing trailer.
-fn finish_backup(verifier: &BackupVerifier, collector: &mut EntryCollector<'_>) {
-    verifier.skipped.iter().for_each(|name| collector.unknown_field(name));
+fn finish_backup(header: InputPosition, verifier: &BackupVerifier, collector: &mut EntryCollector<'_>) {
+    verifier.skipped.iter().for_each(|name| collector.unknown_field(header, name));
     if verifier.end.is_none() {
         let keys = verifier.position.keys;
         let unverified = verifier.position.keys - verifier.verified.keys;
@@ -170,7 +183,11 @@ fn into_fields(value: RawEntry) -> Result<Fields, String> {
 }
 
 /// Parses an entry in kvctl's own JSON format.
-fn parse_native_entry(value: RawEntry, collector: &mut EntryCollector<'_>) -> Result<ImportEntry, String> {
+fn parse_native_entry(
+    place: InputPosition,
+    value: RawEntry,
+    collector: &mut EntryCollector<'_>,
+) -> Result<ImportEntry, String> {
     let mut fields = into_fields(value)?;
     let key =
         take_string(&mut fields, "key")?.ok_or_else(|| format!("the field \"key\" is missing; {EXPECTED_OBJECT}"))?;
@@ -182,10 +199,11 @@ fn parse_native_entry(value: RawEntry, collector: &mut EntryCollector<'_>) -> Re
     let content_type = optional("content_type")?;
     let content_encoding = optional("content_encoding")?;
     let entry = ImportEntry { key, value, content_type, content_encoding, expires_at: optional("expires_at")? };
-    fields
-        .keys()
-        .filter(|name| !LISTING_FIELDS.contains(&name.as_str()))
-        .for_each(|name| collector.unknown_field(name));
+    for (name, value) in &fields {
+        if !value.is_null() && !LISTING_FIELDS.contains(&name.as_str()) {
+            collector.unknown_field(place, name);
+        }
+    }
     Ok(entry)
 }
 
@@ -235,8 +253,11 @@ fn looks_like_text(written: &str, decoded: &[u8]) -> bool {
     is_cased_like_text && !decodes_to_text()
 }
 
-/// An entry of `consul kv export`, or of Consul's HTTP API, which capitalises the fields.
-fn parse_consul_entry(entry: RawEntry, collector: &mut EntryCollector<'_>) -> Result<ImportEntry, String> {
+/// The partition and the namespace of a key in Consul Enterprise.
+type ConsulScope = [String; 2];
+
+/// Parses an entry of `consul kv export`, or of Consul's HTTP API, which capitalises the fields.
+fn parse_consul_entry(entry: RawEntry) -> Result<(ImportEntry, ConsulScope), String> {
     let mut fields: Fields =
         into_fields(entry)?.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
     let key = take_string(&mut fields, "key")?.ok_or("the field \"key\" is missing")?;
@@ -248,18 +269,24 @@ fn parse_consul_entry(entry: RawEntry, collector: &mut EntryCollector<'_>) -> Re
     let flags = fields.get("flags").filter(|flags| !flags.is_null()).map_or(Some(0), Value::as_u64);
     let flags = flags.ok_or("\"flags\" must be a whole number, and not negative")?;
     let content_type = (flags != 0).then(|| consul_proxy::saved::with_flags(flags));
-    for name in ["namespace", "partition"].into_iter().filter(|name| fields.contains_key(*name)) {
-        collector.unknown_field(name);
-    }
-    Ok(ImportEntry { key: key.into(), value, content_type, ..ImportEntry::default() })
+
+    let scope = [take_string(&mut fields, "partition")?, take_string(&mut fields, "namespace")?];
+    let scope = scope.map(|name| name.filter(|name| name != "default").unwrap_or_default());
+    Ok((ImportEntry { key: key.into(), value, content_type, ..ImportEntry::default() }, scope))
 }
 
 /// Reads a sequence of JSON documents: arrays of entries, responses of etcd, or single entries.
 pub(super) fn read_documents(source: impl Read, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
     let allowance = ReadBudget::new(MAX_ENTRY_BYTES);
     let mut json = serde_json::Deserializer::from_reader(allowance.guard(source, "an entry is longer than 8 MiB"));
-    let mut visitor =
-        DocumentVisitor { collector, allowance, entries: 0, in_etcd_kvs: false, etcd: EtcdExport::default() };
+    let mut visitor = DocumentVisitor {
+        collector,
+        allowance,
+        entries: 0,
+        in_etcd_kvs: false,
+        etcd: EtcdExport::default(),
+        consul_scope: None,
+    };
     loop {
         // If another document follows, `end` fails without consuming any of it.
         let parsed = match json.end() {
@@ -284,6 +311,8 @@ struct DocumentVisitor<'a, 'b> {
     entries: u64,
     in_etcd_kvs: bool,
     etcd: EtcdExport,
+    /// The scope of the first entry from Consul.
+    consul_scope: Option<ConsulScope>,
 }
 
 impl DocumentVisitor<'_, '_> {
@@ -292,13 +321,13 @@ impl DocumentVisitor<'_, '_> {
         self.allowance.renew(MAX_ENTRY_BYTES);
         self.entries += 1;
         let place = InputPosition::Entry(self.entries);
-        if let Some(entry) = self.parse_entry(value).transpose() {
+        if let Some(entry) = self.parse_entry(place, value).transpose() {
             self.collector.record(place, entry);
         }
     }
 
     /// Parses an entry in the format that the user named, or that its position or fields reveal.
-    fn parse_entry(&mut self, value: RawEntry) -> Result<Option<ImportEntry>, String> {
+    fn parse_entry(&mut self, place: InputPosition, value: RawEntry) -> Result<Option<ImportEntry>, String> {
         let field = |name| if let RawEntry::Object(object) = &value { object.fields.get(name) } else { None };
         let format = self.collector.options.format;
         if format == Some(ImportFormat::Etcd) || self.in_etcd_kvs {
@@ -307,8 +336,15 @@ impl DocumentVisitor<'_, '_> {
 
         let has_consul_flags = field("flags").or(field("Flags")).is_some();
         let is_consul = format.map_or(has_consul_flags, |format| format == ImportFormat::Consul);
-        let parse = if is_consul { parse_consul_entry } else { parse_native_entry };
-        parse(value, self.collector).map(Some)
+        if !is_consul {
+            return parse_native_entry(place, value, self.collector).map(Some);
+        }
+
+        let (entry, scope) = parse_consul_entry(value)?;
+        if *self.consul_scope.get_or_insert_with(|| scope.clone()) != scope {
+            self.collector.refuse_ambiguous(place, MERGED_NAMESPACES);
+        }
+        Ok(Some(entry))
     }
 }
 

@@ -68,10 +68,12 @@ pub enum LeasedKeys {
 #[derive(Debug, Default, Clone, Copy)]
 pub struct ImportIntent {
     pub leased_keys: Option<LeasedKeys>,
-    /// Accept a truncated backup, and an export of etcd that has only some of its keys.
+    /// Accept a truncated backup or export, and an export of etcd that has only some of its keys.
     pub allows_partial: bool,
     /// Accept an empty file, and an export of etcd in which every value is empty.
     pub allows_empty: bool,
+    /// Accept a file that its author may have meant differently than these parsers read it.
+    pub allows_ambiguous: bool,
 }
 
 /// Options for reading an import file.
@@ -101,8 +103,6 @@ pub struct ConversionReport {
     pub errors: Vec<String>,
     /// Why the file as a whole must not be imported, each with the option that accepts it.
     pub refusals: Vec<String>,
-    /// Warnings about valid entries.
-    pub warnings: Vec<String>,
 }
 
 /// An error that stops the conversion.

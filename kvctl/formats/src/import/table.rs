@@ -1,7 +1,7 @@
 //! Parses CSV as spreadsheets and databases write it: separated by commas, semicolons or tabs.
 //!
 //! A header row names the columns `key` and `value`, and optionally `content_type`, `content_encoding` and
-//! `expires_at`. Title rows may precede it. A file without a header must have exactly two columns. Keys and values
+//! `expires_at`. Titles may precede it. A file without a header must have exactly two columns. Keys and values
 //! are plain text and are not trimmed, unless the header itself has spaces around its separators.
 
 use std::io::{BufRead, Read};
@@ -23,10 +23,13 @@ const COLUMNS: [&str; 5] = ["key", "value", "content_type", "content_encoding", 
 
 const QUOTED_HEADER: &str =
     "the header row is inside a quoted value; close the quote, or start the file with key,value";
+const DATA_ABOVE_HEADER: &str = "the row would not be imported, because it is above the header";
+const POSSIBLE_HEADER: &str =
+    "the first row may be a header or a title, and would be stored as a key; begin the file with the row key,value";
 const KEPT_QUOTES: &str =
-    "the quotes are stored too; CSV removes only double quotes that directly follow the separator";
+    "the quotes would be stored too; CSV removes only double quotes that directly follow the separator";
 const KEPT_BACKSLASHES: &str =
-    r"backslashes are stored as written; if \\ or \N are escapes of a database, export the file as standard CSV";
+    r"backslashes would be stored as written; if \\ or \N are escapes of a database, export the file as standard CSV";
 
 /// The separator and the columns of a file.
 struct CsvLayout {
@@ -97,20 +100,26 @@ fn headerless_layout(sample: &str) -> Result<CsvLayout, Error> {
 /// Passes the rows below the header to the collector. The header itself is read from `sample`, the start of `source`.
 pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
     let layout = find_header(sample).map_or_else(|| headerless_layout(sample), Ok)?;
-    layout.check(collector)?;
+    layout.refuse_repeated_column()?;
     let dialect = CsvDialect { separator: layout.separator, is_padded: layout.is_padded };
 
     let mut lines = BoundedLines::new(source);
+    let mut is_first_row = true;
     while let Some(row) = dialect.next_row(&mut lines)? {
         let place = InputPosition::Line(row.first_line);
-        if row.is_blank() {
+        let names_separator = row.first_line == 1 && row.cells.first().is_some_and(|cell| cell.bytes == b"sep=");
+        if row.is_blank() || names_separator {
             continue;
         }
 
+        if std::mem::take(&mut is_first_row) && layout.header_line == NO_HEADER && row.cells.iter().all(is_heading) {
+            collector.refuse_ambiguous(place, POSSIBLE_HEADER);
+        }
+
         if row.last_line < layout.header_line {
-            // Excel's `sep=;` line is not data.
-            if !row.cells.first().is_some_and(|cell| cell.bytes.starts_with(b"sep=")) {
-                collector.warn_at(place, "rows above the header are not imported");
+            // A title has only one cell.
+            if layout.required_cells(&row).filter(|cell| !cell.bytes.trim_ascii().is_empty()).count() > 1 {
+                collector.refuse_ambiguous(place, DATA_ABOVE_HEADER);
             }
         } else if row.first_line < layout.header_line {
             // The row starts above the header and runs into it, so a quoted cell has swallowed the header.
@@ -122,6 +131,13 @@ pub(super) fn read(source: impl BufRead, sample: &str, collector: &mut EntryColl
         }
     }
     Ok(())
+}
+
+/// Whether a cell could belong to a title or name a column. A path, an address or a number could not.
+fn is_heading(cell: &CsvCell) -> bool {
+    let text = String::from_utf8_lossy(cell.bytes.trim_ascii());
+    text.chars().next().is_none_or(char::is_alphabetic)
+        && text.chars().all(|letter| letter.is_alphanumeric() || " _-()".contains(letter))
 }
 
 /// Whether a cell has backslashes, and all of them could be escapes of MySQL, Spark or PostgreSQL's text format.
@@ -150,14 +166,7 @@ fn keeps_quotes(cell: &CsvCell) -> bool {
 }
 
 impl CsvLayout {
-    /// Warns about a missing header and unknown columns, and fails if a known column appears twice.
-    fn check(&self, collector: &mut EntryCollector<'_>) -> Result<(), Error> {
-        if self.header_line == NO_HEADER {
-            collector.warn("there is no header row (key,value), so the first row is imported as data".to_owned());
-        }
-        for name in self.names.iter().filter(|name| !name.is_empty() && !COLUMNS.contains(&name.as_str())) {
-            collector.unknown_field(name);
-        }
+    fn refuse_repeated_column(&self) -> Result<(), Error> {
         let repeated_column = COLUMNS.iter().find(|column| self.names.iter().filter(|name| name == column).count() > 1);
         match repeated_column {
             Some(column) => {
@@ -171,19 +180,28 @@ impl CsvLayout {
     fn collect(&self, row: &CsvRow, collector: &mut EntryCollector<'_>) {
         let place = InputPosition::Line(row.first_line);
         match row.cells.iter().map(|cell| decode_utf8(&cell.bytes)).collect::<Result<Vec<_>, _>>() {
-            Ok(cells) if self.is_header(&cells) => collector.warn_at(place, "a repeated header is skipped"),
+            Ok(cells) if self.is_header(&cells) => return,
             Ok(cells) => collector.record(place, self.entry(&cells, collector)),
             Err(reason) => collector.record(place, Err(reason)),
         }
 
-        let mut key_and_value =
-            row.cells.iter().zip(&self.names).filter(|(_, name)| REQUIRED_COLUMNS.contains(&name.as_str()));
-        if key_and_value.clone().any(|(cell, _)| keeps_quotes(cell)) {
-            collector.warn_at(place, KEPT_QUOTES);
+        for (cell, name) in row.cells.iter().zip(&self.names) {
+            if !name.is_empty() && !COLUMNS.contains(&name.as_str()) && !cell.bytes.trim_ascii().is_empty() {
+                collector.unknown_field(place, name);
+            }
         }
-        if key_and_value.any(|(cell, _)| looks_escaped(cell, self.separator)) {
-            collector.warn_at(place, KEPT_BACKSLASHES);
+        if self.required_cells(row).any(keeps_quotes) {
+            collector.refuse_ambiguous(place, KEPT_QUOTES);
         }
+        if self.required_cells(row).any(|cell| looks_escaped(cell, self.separator)) {
+            collector.refuse_ambiguous(place, KEPT_BACKSLASHES);
+        }
+    }
+
+    /// Returns a row's cells in the columns of the key and the value.
+    fn required_cells<'a>(&'a self, row: &'a CsvRow) -> impl Iterator<Item = &'a CsvCell> {
+        let named_cells = row.cells.iter().zip(&self.names);
+        named_cells.filter(|(_, name)| REQUIRED_COLUMNS.contains(&name.as_str())).map(|(cell, _)| cell)
     }
 
     /// Whether a row repeats the header, as in files that were concatenated.

@@ -9,7 +9,7 @@ use kvclient::line::Line;
 use super::*;
 use crate::backup::tests::backup;
 
-/// The entries as `key=value`, then the errors and warnings.
+/// The entries as `key=value`, then the errors and refusals.
 fn convert_to_lines(bytes: &[u8], options: &ConvertOptions<'_>) -> Vec<String> {
     let mut out = Vec::new();
     let report = match convert(Box::new(bytes), options, &mut out) {
@@ -22,11 +22,7 @@ fn convert_to_lines(bytes: &[u8], options: &ConvertOptions<'_>) -> Vec<String> {
     });
     let errors = report.errors.iter().map(|error| format!("error: {error}"));
     let refusals = report.refusals.iter().map(|reason| format!("refused: {reason}"));
-    entries
-        .chain(errors)
-        .chain(refusals)
-        .chain(report.warnings.iter().map(|warning| format!("warning: {warning}")))
-        .collect()
+    entries.chain(errors).chain(refusals).collect()
 }
 
 /// Checks a text in UTF-8 and as Windows saves it. An expected line may end in `...`.
@@ -53,7 +49,20 @@ fn check_intent(intent: ImportIntent, text: &str, expected: &[&str]) {
     check_with(&ConvertOptions { intent, ..ConvertOptions::default() }, text, expected);
 }
 
-const PARTIAL: ImportIntent = ImportIntent { leased_keys: None, allows_partial: true, allows_empty: false };
+const PARTIAL: ImportIntent =
+    ImportIntent { leased_keys: None, allows_partial: true, allows_empty: false, allows_ambiguous: false };
+
+/// Checks that a file is refused for one `reason`, and gives `entries` once its reading is accepted.
+#[track_caller]
+fn check_ambiguous(file_name: &str, text: &str, entries: &[&str], reason: &str) {
+    let options = ConvertOptions { file_name, ..ConvertOptions::default() };
+    let refusals =
+        [&format!("refused: {reason}..."), "refused: correct the file, or accept this reading with --allow-ambiguous"];
+    check_with(&options, text, &[entries, &refusals].concat());
+
+    let intent = ImportIntent { allows_ambiguous: true, ..ImportIntent::default() };
+    check_with(&ConvertOptions { intent, ..options }, text, entries);
+}
 
 #[test]
 fn lines_arrays_and_indented_objects_hold_the_same_entries() {
@@ -121,6 +130,54 @@ fn snapshots_of_other_stores_name_their_export() {
 fn misnamed_setting_is_refused() {
     check(r#"{"key":"a","value_text":"1","TTL":"5m"}"#, &["a=1", "refused: the field \"TTL\" would be ignored..."]);
     check("key,value,ContentType\na,1,a/b\n", &["a=1", "refused: the field \"contenttype\" would be ignored..."]);
+}
+
+#[test]
+fn unknown_field_is_ambiguous_unless_it_is_empty_or_descriptive() {
+    let formats = |name: &str, value: &str| {
+        let json = if value.is_empty() { "null".to_owned() } else { format!("{value:?}") };
+        [
+            (format!("key,value,{name}\na,1,{value}\n"), "line 2"),
+            (format!(r#"{{"key":"a","value_text":"1","{name}":{json}}}"#), "line 1"),
+            (format!(r#"[{{"key":"a","value_text":"1","{name}":{json}}}]"#), "entry 1"),
+        ]
+    };
+    for name in ["ttl_seconds", "expires_in", "environment", "deleted"] {
+        for (text, place) in formats(name, "60") {
+            check_ambiguous("", &text, &["a=1"], &format!("{place}: the unknown field {name:?} would be ignored"));
+        }
+        formats(name, "").iter().for_each(|(text, _)| check(text, &["a=1"]));
+    }
+    for name in ["Description", "_comment", "//", "#", "Updated At"] {
+        formats(name, "x").iter().for_each(|(text, _)| check(text, &["a=1"]));
+    }
+}
+
+#[test]
+fn consul_keys_must_come_from_one_namespace() {
+    let scopes = ["", r#","namespace":"default""#, r#","namespace":"test""#, r#","partition":"test""#];
+    let scope_of = |index: usize| index.max(1);
+    for (first, second) in (0..4).flat_map(|first| (0..4).map(move |second| (first, second))) {
+        let entries =
+            [first, second].map(|index| format!(r#"{{"key":"a","flags":0,"value":"MQ=="{}}}"#, scopes[index]));
+        let text = format!("[{}]", entries.join(","));
+        if scope_of(first) == scope_of(second) {
+            check(&text, &["a=1"; 2]);
+        } else {
+            check_ambiguous("", &text, &["a=1"; 2], "entry 2: the keys of several namespaces");
+        }
+    }
+}
+
+#[test]
+fn export_that_ends_within_a_line_is_partial() {
+    let (first, second) = ("{\"key\":\"a\",\"value\":\"MQ==\"}\n", r#"{"key":"b","value":"Mg==","size":1}"#);
+    for length in 1..second.len() {
+        let text = format!("{first}{}", &second[..length]);
+        check(&text, &["a=1", "refused: line 2 is cut off..."]);
+        check_intent(PARTIAL, &text, &["a=1"]);
+    }
+    check(&format!("{first}{second}"), &["a=1", "b=2"]);
 }
 
 #[test]
@@ -197,21 +254,8 @@ fn a_backup_is_verified() {
 #[test]
 fn dotenv_parses_common_syntax() {
     let text = "# settings\nexport A=1 # one\nB = two words \nC=\nD='a \\n ${X} #'\nE=\"a\\n\\\"b\\\" c:\\d\" # x\n\
-        F=\"first\nsecond\"\nG=a#b=c\nH=${HOME}/x\n";
-    check(
-        text,
-        &[
-            "A=1",
-            "B=two words",
-            "C=",
-            r"D=a \\n ${X} #",
-            r#"E=a\n\"b\" c:\\d"#,
-            r"F=first\nsecond",
-            "G=a#b=c",
-            "H=${HOME}/x",
-            "warning: line 10: ${...}, $NAME, $(...) and $$ are stored as written...",
-        ],
-    );
+        F=\"first\nsecond\"\nG=a#b=c\n";
+    check(text, &["A=1", "B=two words", "C=", r"D=a \\n ${X} #", r#"E=a\n\"b\" c:\\d"#, r"F=first\nsecond", "G=a#b=c"]);
     check(
         "A=1\nwords\nB='x' y\nC=\"open\nD=2",
         &[
@@ -236,11 +280,26 @@ fn csv_is_read_as_spreadsheets_save_it() {
         check(&text, &expected);
         check(&format!("sep={separator}\n{text}"), &expected);
     }
-    check("Settings,\n\nvalue,note,key,\n1,x,a,\n", &["a=1", "warning: line 1: rows above...", "warning: unknown..."]);
+    check("Settings,\n\nvalue,note,key,\n1,x,a,\n", &["a=1"]);
+    check_ambiguous("", "color,red\nfont,serif\nkey,value\na,1\n", &["a=1"], "line 1 and 1 more: the row would not be");
     check("name, value\na, 1\n", &["a=1"]);
-    check("key,value\na, 1 \nkey,value\n", &["a= 1 ", "warning: line 3: a repeated header is skipped"]);
+    check("key,value\na, 1 \nkey,value\n", &["a= 1 "]);
     let named = ConvertOptions { file_name: "x.CSV", ..ConvertOptions::default() };
-    check_with(&named, "a;1,5\nb;2\n", &["a=1,5", "b=2", "warning: there is no header row..."]);
+    check_with(&named, "a;1,5\nb;2\n", &["a=1,5", "b=2"]);
+    check_with(&named, "db/host,localhost\ncolor,red\n", &["db/host=localhost", "color=red"]);
+    check_ambiguous(
+        "x.csv",
+        "\nsetting,content\na,b\n",
+        &["setting=content", "a=b"],
+        "line 2: the first row may be a header",
+    );
+    check_ambiguous(
+        "x.csv",
+        "Shop settings,\n,\na/b,1\n",
+        &["Shop%20settings=", "a/b=1"],
+        "line 1: the first row may be",
+    );
+    check_with(&named, "sep=;\na/b;1\nc;2,5\n", &["a/b=1", "c=2,5"]);
     check_with(&named, "a;1,5\n", &["failed: it has no header row with the columns key and value"]);
     check("a,1\n", &["failed: its format is not recognised"]);
 }

@@ -248,7 +248,7 @@ fn find_kvctl(session: &Session, target: &AwsTarget, kvnode: &Path) -> Result<Ha
     let candidates = kvctl_candidates(session, name, kvnode);
 
     let instances = format!("instances {}", network.draft().instance_type);
-    let mut error_lines = vec![format!("taking daily backups needs a kvctl for Linux that runs on {instances}")];
+    let mut error_lines = vec![format!("taking backups needs a kvctl for Linux that runs on {instances}")];
     // A copy that was downloaded from the cluster is skipped, because the nodes may have a newer kvctl by now.
     let downloaded = Program::Kvctl.download_path(target);
     for path in candidates.into_iter().filter(|path| path.is_file() && *path != downloaded) {

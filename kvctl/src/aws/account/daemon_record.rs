@@ -21,6 +21,7 @@ use crate::nodes::shared_settings::NodeSettings;
 use crate::roll::change::RollChange;
 use crate::session::Session;
 use crate::state::aws::{DAEMON_FILE, DaemonRecord, RepairRecord, Rollout, load_json};
+use crate::state::restore::RestoreRecord;
 use crate::state::{self, read_bounded};
 use crate::tools::digest;
 
@@ -59,6 +60,10 @@ pub(crate) fn record_repairs(target: &AwsTarget, repairs: RepairRecord) -> Resul
         return Ok(());
     }
     save_json(&target.dir, DAEMON_FILE, &DaemonRecord { repairs, ..record })
+}
+
+pub(crate) fn record_restore(target: &AwsTarget, restore: RestoreRecord) -> Result<(), CommandError> {
+    save_json(&target.dir, DAEMON_FILE, &DaemonRecord { restore, ..load(target)? })
 }
 
 /// See `lifecycle::plan::revision`.

@@ -65,6 +65,8 @@ request() {
         base64 -d <<<"$3" >"$WORK/send"
         send=(--header 'Content-Type: application/json' --data-binary "@$WORK/send")
     fi
+    # A roll must also work in a cluster that is closed for its restore.
+    if [[ $2 == /v1/kv/kvctl.probe/* ]]; then send+=(--header 'Kv-Restore: true'); fi
     : >"$WORK/body"
     SENT=${EPOCHREALTIME/./}
     STATUS=$(curl --config "$RUN/curl" --silent --show-error --noproxy '*' --http1.1 --cacert "$SECRETS/ca.pem" \

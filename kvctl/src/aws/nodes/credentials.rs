@@ -27,7 +27,6 @@ use crate::aws::target::{read_network, saved_spec_file};
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::lifecycle::closed_start;
 use crate::lifecycle::options::AffectedCredentials;
 use crate::lifecycle::plan::{Action, Change, ClusterPlan, Subject};
 use crate::lifecycle::unfinished::Unfinished;
@@ -234,15 +233,19 @@ pub(crate) async fn resume_pending(command: AwsCommand<'_>, connected: &AwsConne
     Ok(())
 }
 
-/// Marks the token list, so that the ring of the instances that `up` is about to create starts closed.
+/// Adds or removes the mark in the token list that makes the instances' ring start closed, before `up` creates them.
 pub(crate) async fn deliver_closed_start_mark(
     command: AwsCommand<'_>,
     connected: &AwsConnection,
+    is_wanted: bool,
     has_parameters: bool,
 ) -> Result<(), CommandError> {
     let AwsCommand { session, target, transaction } = command;
+    if !is_wanted && !secrets::has_closed_start_mark(&target.dir) {
+        return Ok(());
+    }
     if !has_parameters {
-        closed_start::record_and_mark(session, &target.dir)?;
+        secrets::set_closed_start_mark(&target.dir, is_wanted)?;
         return transaction.checkpoint().await;
     }
 
@@ -251,7 +254,7 @@ pub(crate) async fn deliver_closed_start_mark(
     let mut pending = PendingItems::load(&target.dir)?;
     pending.add(&AffectedCredentials::Tokens);
     pending.save(&target.dir)?;
-    closed_start::record_and_mark(session, &target.dir)?;
+    secrets::set_closed_start_mark(&target.dir, is_wanted)?;
     transaction.checkpoint().await?;
 
     let name = target.network.parameter(TOKENS_ENTRY);

@@ -99,7 +99,7 @@ impl JobChange {
         }
 
         let [before, after] = self.switches;
-        for (index, job) in ["daily backups", "alerts"].into_iter().enumerate() {
+        for (index, job) in ["backups", "alerts"].into_iter().enumerate() {
             if before[index] && !after[index] {
                 plan.add_hazard(HazardKind::RemovedSafeguard, format!("the {job} are turned off"));
             }

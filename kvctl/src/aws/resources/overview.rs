@@ -60,6 +60,6 @@ fn describe_clients(network: &Network) -> String {
 /// Renders the cost of the whole cluster, then that of its options.
 pub(crate) fn render_cost(network: &Network, desired: &[DesiredResource]) -> String {
     let mut text = format!("cost     {}\n", pricing::estimate(network.region(), desired.iter()).sentence());
-    text.extend(pricing::describe_option_costs(desired).iter().map(|cost| format!("         {cost}\n")));
+    text.extend(pricing::describe_option_costs(network, desired).iter().map(|cost| format!("         {cost}\n")));
     text
 }

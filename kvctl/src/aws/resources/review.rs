@@ -48,7 +48,7 @@ fn note_backup_permission(
     let bucket = network.backup_bucket(&connected.caller.account);
     if network.has_backups() && !observed.of(Kind::Bucket).any(|found| found.name == bucket) {
         session.ui.note(format!(
-            "note: for the daily backups, the role of {profile} needs s3:PutObject and s3:ListBucket on {bucket}; to \
+            "note: for the backups, the role of {profile} needs s3:PutObject and s3:ListBucket on {bucket}; to \
              print all its permissions: kvctl aws policy --role nodes -f FILE"
         ));
     }

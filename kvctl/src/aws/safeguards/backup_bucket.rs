@@ -106,6 +106,15 @@ impl BackupBucket {
 
     fn command_error(&self, verb: &str, key: &str, failure: &CloudFailure) -> CommandError {
         let (exit, hint) = match failure.class {
+            // S3 answers this with the status of a missing permission.
+            _ if failure.code == "InvalidObjectState" => {
+                let command =
+                    format!("aws s3api restore-object --bucket {} --key KEY --restore-request Days=7", self.name);
+                (
+                    Exit::Error,
+                    format!("the object is archived; request it, and try again once S3 has it ready: {command}"),
+                )
+            }
             FailureClass::Denied => {
                 (Exit::Credentials, format!("allow {} on this bucket for this identity", failure.action))
             }

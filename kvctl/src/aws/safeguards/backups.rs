@@ -1,4 +1,4 @@
-//! The newest daily backup of a cluster, as its bucket shows it, and the check of `doctor` that follows from that.
+//! The newest scheduled backup of a cluster, as its bucket shows it, and the check of `doctor` that follows from that.
 //!
 //! Unlike the nodes' record, the bucket outlives the data and needs no tunnel. It is only listed.
 
@@ -15,8 +15,6 @@ use crate::ui::table::format_age;
 
 /// Holds a copy of the newest backup, which remains after the daily ones have expired.
 const LATEST_PREFIX: &str = "latest/";
-/// The age at which the alarm `backup` fires.
-const MAX_AGE_SECONDS: u64 = 26 * 60 * 60;
 
 /// Returns the newest backup in the cluster's backup bucket.
 pub(crate) async fn find_newest(
@@ -49,21 +47,28 @@ pub(crate) enum KeyPresence {
     Unknown,
 }
 
-/// Grades the daily backups. A cluster without keys takes none.
-pub(crate) fn check(newest: Result<Option<BackupNote>, CommandError>, keys: KeyPresence, now: u64) -> DoctorCheck {
+/// Grades the scheduled backups. A cluster without keys takes none.
+pub(crate) fn check(
+    newest: Result<Option<BackupNote>, CommandError>,
+    keys: KeyPresence,
+    overdue_hours: u8,
+    now: u64,
+) -> DoctorCheck {
     let (grade, found) = match (newest, keys) {
         (Err(error), _) => (CheckGrade::Unknown, error.message().to_owned()),
         (Ok(_), KeyPresence::Absent) => (CheckGrade::Ok, "there are no keys to back up".to_owned()),
-        (Ok(None), KeyPresence::Present) => {
-            (CheckGrade::Warning, "daily backups are on, but none has been taken".to_owned())
-        }
+        (Ok(None), KeyPresence::Present) => (CheckGrade::Warning, "backups are on, but none has been taken".to_owned()),
         (Ok(None), KeyPresence::Unknown) => {
             (CheckGrade::Unknown, "there is none, which is right only without keys".to_owned())
         }
         (Ok(Some(backup)), _) => {
             let age = now.saturating_sub(backup.taken);
             let found = format!("last backup {} ago ({})", format_age(age), backup.location);
-            if age < MAX_AGE_SECONDS { (CheckGrade::Ok, found) } else { (CheckGrade::Warning, found + ", overdue") }
+            if age / 3600 < u64::from(overdue_hours) {
+                (CheckGrade::Ok, found)
+            } else {
+                (CheckGrade::Warning, found + ", overdue")
+            }
         }
     };
     DoctorCheck::new("backup", grade, found)
@@ -78,14 +83,14 @@ mod tests {
     fn old_or_missing_backup_is_a_warning_unless_there_are_no_keys() {
         use CheckGrade::{Ok as Good, Unknown, Warning};
         for (age, grades) in [
-            (Some(MAX_AGE_SECONDS - 1), [Good, Good, Good]),
-            (Some(MAX_AGE_SECONDS), [Warning, Warning, Good]),
+            (Some(3 * 3600 - 1), [Good, Good, Good]),
+            (Some(3 * 3600), [Warning, Warning, Good]),
             (None, [Warning, Unknown, Good]),
         ] {
             let backup = age.map(|_| BackupNote { location: String::new(), taken: 0 });
-            let grade = |keys| check(Ok(backup.clone()), keys, age.unwrap_or(0)).grade;
+            let grade = |keys| check(Ok(backup.clone()), keys, 3, age.unwrap_or(0)).grade;
             assert_eq!([KeyPresence::Present, KeyPresence::Unknown, KeyPresence::Absent].map(grade), grades, "{age:?}");
         }
-        assert_eq!(check(Err(CommandError::failed("denied")), KeyPresence::Present, 0).grade, Unknown);
+        assert_eq!(check(Err(CommandError::failed("denied")), KeyPresence::Present, 3, 0).grade, Unknown);
     }
 }

@@ -128,7 +128,7 @@ async fn replace_backup_check(
         let newest = Box::pin(backups::find_newest(session, target, &location.account)).await;
         checks.retain(|check| check.check != "backup");
         let keys = health.map_or(KeyPresence::Unknown, key_presence);
-        checks.push(backups::check(newest, keys, clock::wall_seconds()));
+        checks.push(backups::check(newest, keys, target.network.backup_overdue_hours(), clock::wall_seconds()));
     }
 }
 

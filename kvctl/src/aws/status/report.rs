@@ -162,6 +162,12 @@ impl AwsStatus {
             }
             self.estimate = Some(estimate);
         }
+
+        // The load balancer finds the nodes of a closed cluster healthy.
+        if self.nodes.is_none() && Unfinished::load(&target.dir).restore().unfinished.is_some() {
+            self.verdict = self.verdict.worsened_to(AwsVerdict::UNAVAILABLE);
+            self.reasons.insert(0, "the cluster's state says that a restore is unfinished".to_owned());
+        }
     }
 
     /// Adds the expiring certificates that no node has reported. They make a healthy cluster degraded.

@@ -57,6 +57,13 @@ pub(crate) struct BenchOptions {
     pub(crate) dry_run: bool,
 }
 
+impl BenchOptions {
+    /// Returns the prefix of the keys that the benchmark overwrites and deletes. The user's prefix may have other keys.
+    pub(crate) fn own_prefix(&self) -> String {
+        format!("{}kvctl.bench/", self.prefix)
+    }
+}
+
 /// The result of a benchmark.
 pub(crate) enum BenchOutcome {
     /// The options are valid and nothing was run.
@@ -140,7 +147,7 @@ async fn delete_keys(session: &Session, bench: &BenchOptions, targets: &[LoadTar
     let task = session.ui.progress().task("the keys");
     match load::clear(targets, plan).await {
         Ok(()) => task.done("removed"),
-        Err(failure) => session.ui.warn(format!("some keys under {} are left: {}", bench.prefix, failure.name())),
+        Err(failure) => session.ui.warn(format!("some keys under {} are left: {}", bench.own_prefix(), failure.name())),
     }
 }
 
@@ -189,7 +196,7 @@ fn build_load_plan(bench: &BenchOptions, seed: u64) -> LoadPlan {
         value_size: bench.value_size,
         keys: bench.keys,
         chooser: KeyChooser::new(bench.keys, bench.distribution),
-        prefix: bench.prefix.clone(),
+        prefix: bench.own_prefix(),
         duration: bench.duration,
         warmup: bench.warmup,
         seed: scrambled_seed,

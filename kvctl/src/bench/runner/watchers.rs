@@ -76,7 +76,7 @@ pub(super) async fn run(
     watchers: usize,
 ) -> Result<WatchBenchReport, CommandError> {
     let client = session.client(REQUEST_TIMEOUT)?;
-    let prefix = format!("{}watched/", bench.prefix);
+    let prefix = format!("{}watched/", bench.own_prefix());
     let delays = Histogram::new_with_max(MAX_DELAY_MICROS, HISTOGRAM_DIGITS)
         .map_err(|error| CommandError::failed("cannot create the latency histogram").because(&error))?;
     let begun = clock::monotonic_now();

@@ -38,7 +38,7 @@ pub struct BenchArgs {
     /// How requests are distributed over the keys
     #[arg(long, value_enum, default_value_t)]
     pub distribution: Distribution,
-    /// Prefix of the benchmark's keys
+    /// Prefix under which the benchmark creates its own keys, in kvctl.bench/
     #[arg(long, default_value = "bench/")]
     pub prefix: String,
     /// How long to measure in each run
@@ -100,7 +100,8 @@ pub async fn run(session: &Session, bench: &BenchArgs) -> Result<Exit, CommandEr
 
     match runner::run(session, &options, dispatch::local_node_processes).await? {
         BenchOutcome::DryRun => {
-            let BenchArgs { keys, prefix, connections, .. } = bench;
+            let BenchArgs { keys, connections, .. } = bench;
+            let prefix = options.own_prefix();
             session.ui.line(match bench.watchers {
                 Some(watchers) => format!("would change keys under {prefix}watched/ for {watchers} watchers"),
                 None => format!("would write {keys} keys under {prefix} and run {connections:?} connections"),

@@ -9,11 +9,9 @@ use clap::Args;
 
 use crate::cluster::change;
 use crate::cluster::dispatch::{self, ClusterArguments, Target};
-use crate::data::backup::rebuild;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::{TerraformOptions, TerraformStep, ToolOptions, UpOptions};
-use crate::lifecycle::plan::ClusterPlan;
 use crate::session::Session;
 use crate::units;
 
@@ -193,12 +191,7 @@ async fn plan(session: &Session, target: &Target, args: &TerraformPlanArgs) -> R
         skip_preflight: args.skip_preflight,
         ..UpOptions::default()
     };
-    dispatch::with_provider_end_event(
-        session,
-        target,
-        change::preview(session, target, &options, ClusterPlan::default()),
-    )
-    .await
+    dispatch::with_provider_end_event(session, target, change::preview(session, target, &options, None)).await
 }
 
 async fn apply(session: &Session, target: &Target, args: &TerraformApplyArgs) -> Result<Exit, CommandError> {
@@ -211,7 +204,6 @@ async fn apply(session: &Session, target: &Target, args: &TerraformApplyArgs) ->
         timeout: Some(args.timeout),
         ..UpOptions::default()
     };
-    let bring_up = async |options: &UpOptions| Box::pin(rebuild::run_without_restore(session, target, options)).await;
-    let up = Box::pin(change::up(session, target, &options, ClusterPlan::default(), bring_up));
+    let up = Box::pin(change::up(session, target, &options, None));
     dispatch::with_provider_end_event(session, target, up).await
 }

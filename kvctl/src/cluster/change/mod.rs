@@ -1,14 +1,16 @@
 //! `cluster plan` and `cluster up` for every provider.
 //!
-//! The plan is the provider's, plus the changes that `release` and `tokens` find. `up` applies them in that order: an
-//! upgrade needs running nodes, and a change of tokens needs upgraded ones.
+//! The plan is the provider's, plus the changes that `restore`, `release` and `tokens` find. `up` applies them in that
+//! order: all need running nodes, a backup brings tokens with it, and a change of tokens needs upgraded nodes.
 
 mod release;
+mod restore;
 mod tokens;
 
 use std::path::Path;
 
 use self::release::PlannedRelease;
+pub(crate) use self::restore::{BackupToRestore, record_opened_by_restore};
 use self::tokens::PlannedTokens;
 use super::dispatch::{self, ClusterHandle, Target};
 use crate::advice::quote_path;
@@ -31,15 +33,15 @@ async fn plan(session: &Session, target: &Target, options: &UpOptions) -> Result
     Ok(plan)
 }
 
-/// Prints the plan with any `restore`, saves it if `--out` was given, and returns its exit code.
+/// Prints the plan, saves it if `--out` was given, and returns its exit code.
 pub(crate) async fn preview(
     session: &Session,
     target: &Target,
     options: &UpOptions,
-    restore: ClusterPlan,
+    backup: Option<BackupToRestore<'_>>,
 ) -> Result<Exit, CommandError> {
     let mut plan = Box::pin(plan(session, target, options)).await?;
-    plan.extend(restore);
+    Box::pin(restore::add_to(&mut plan, session, target, backup, options)).await?;
     if options.out.is_some() {
         plan.listing.next.clear();
     }
@@ -60,16 +62,15 @@ fn format_plan_flags(plan: &Path, options: &UpOptions) -> String {
     format!("--plan {}{}", quote_path(plan), kvnode.collect::<String>())
 }
 
-/// Creates, repairs or changes a cluster. `bring_up` runs the provider's part, and any `restore`.
+/// Creates, repairs or changes a cluster.
 pub(crate) async fn up(
     session: &Session,
     target: &Target,
     options: &UpOptions,
-    restore: ClusterPlan,
-    bring_up: impl AsyncFnOnce(&UpOptions) -> Result<UpOutcome, CommandError>,
+    backup: Option<BackupToRestore<'_>>,
 ) -> Result<Exit, CommandError> {
     let Some(saved) = target.saved_plan() else {
-        return apply(session, target, options.clone(), restore, bring_up).await;
+        return apply(session, target, options.clone(), backup).await;
     };
     let mut options = UpOptions { replacements: saved.repairs.clone(), ..options.clone() };
     options.tools.engine = options.tools.engine.or(saved.engine);
@@ -80,21 +81,18 @@ pub(crate) async fn up(
     options.review = PlanReview::new(Some(saved.clone()), ClusterPlan::default());
 
     let flags = format_plan_flags(&saved.path, &options);
-    apply(session, target, options, restore, bring_up)
-        .await
-        .map_err(|error| session.ui.caller.repeat_for_up(error, &flags))
+    apply(session, target, options, backup).await.map_err(|error| session.ui.caller.repeat_for_up(error, &flags))
 }
 
 async fn apply(
     session: &Session,
     target: &Target,
     mut options: UpOptions,
-    mut common: ClusterPlan,
-    bring_up: impl AsyncFnOnce(&UpOptions) -> Result<UpOutcome, CommandError>,
+    backup: Option<BackupToRestore<'_>>,
 ) -> Result<Exit, CommandError> {
     // A release or tokens that would be refused stop the command before it changes anything else.
     let declared = tokens::declared(session, target, &options)?;
-    let is_new = dispatch::fetch_state_for_declarations(session, target).await?;
+    let is_new = dispatch::fetch_state_for_declarations(session, target, backup.is_some()).await?;
 
     // The provider would wait in vain for a node that an interrupted upgrade has left drained.
     if release::is_interrupted(session, target).await? {
@@ -105,6 +103,9 @@ async fn apply(
         Box::pin(release::resume(session, target, &options)).await?;
     }
 
+    let mut common = ClusterPlan::default();
+    let backup = Box::pin(restore::add_to(&mut common, session, target, backup, &options)).await?;
+    options.restore_command = backup.as_ref().map(BackupToRestore::command);
     let release = Box::pin(PlannedRelease::add_to(&mut common, session, target, &options, is_new)).await?;
     if let Some(blocker) = common.blockers.first() {
         return Err(CommandError::new(Exit::Refused, blocker).hint("nothing was changed"));
@@ -114,12 +115,13 @@ async fn apply(
     options.review.common = common;
     let named_binary = options.kvnode.clone();
     let options = release::for_provider(session, target, &options).await;
-    let outcome = bring_up(&options).await?;
+    let outcome = Box::pin(bring_up(session, target, &options, backup)).await?;
     let review = &options.review;
 
     if Box::pin(release.apply(session, target, &options, named_binary.as_deref())).await? && outcome.tracks_binary {
         let replacements = Default::default();
-        let options = UpOptions { review: review.without_common(), replacements, ..options.clone() };
+        let options =
+            UpOptions { review: review.without_common(), replacements, restore_command: None, ..options.clone() };
         Box::pin(dispatch::up(session, target, &options)).await?;
     }
     let token_report = Box::pin(tokens.apply(session, target, review, outcome.exit)).await?;
@@ -136,4 +138,24 @@ async fn apply(
         None => {}
     }
     Ok(outcome.exit)
+}
+
+/// Runs the provider's part and any restore. If it succeeds, the cluster serves clients.
+async fn bring_up(
+    session: &Session,
+    target: &Target,
+    options: &UpOptions,
+    backup: Option<BackupToRestore<'_>>,
+) -> Result<UpOutcome, CommandError> {
+    let outcome = Box::pin(dispatch::up(session, target, options)).await;
+    let Some(backup) = backup else {
+        let outcome = outcome?;
+        Box::pin(restore::require_open(session, target, options)).await?;
+        return Ok(outcome);
+    };
+
+    // Without these flags, a suggested `up` would not load the backup.
+    let outcome = outcome.map_err(|error| session.ui.caller.repeat_for_up(error, &backup.flags()))?;
+    Box::pin(restore::apply(session, target, backup)).await?;
+    Ok(outcome)
 }

@@ -17,14 +17,19 @@ use crate::nodes::credentials::fetch_metrics;
 use crate::nodes::daemon;
 use crate::nodes::metrics::{NodeReleases, parse_release};
 use crate::session::Session;
+use crate::state::restore::RestoreRecord;
 use crate::{aws, hosts};
 
-/// Fetches the cluster's state if the file declares tokens or a release, and returns whether `up` will create the
-/// cluster's credentials.
-pub(crate) async fn fetch_state_for_declarations(session: &Session, target: &Target) -> Result<bool, CommandError> {
+/// Fetches the cluster's state if the file declares tokens or a release, or `up` restores a backup. Returns whether
+/// `up` will create the cluster's credentials.
+pub(crate) async fn fetch_state_for_declarations(
+    session: &Session,
+    target: &Target,
+    restores: bool,
+) -> Result<bool, CommandError> {
     let has_declarations =
         target.request.file.as_ref().is_some_and(|file| file.tokens.is_some() || file.version.is_some());
-    if has_declarations && target.provider()? == Provider::Aws {
+    if (has_declarations || restores) && target.provider()? == Provider::Aws {
         aws::fetch_state(session, &target.request).await?;
     }
     Ok(cluster_dir(session, target).is_ok_and(|dir| !dir.tokens_file().exists()))
@@ -83,6 +88,13 @@ impl ClusterHandle {
             Self::Local(_, topology) => topology.draft().replicas,
             Self::Hosts(target) => target.hosts.draft().replicas,
             Self::Aws(target) => target.network.replicas(),
+        }
+    }
+
+    pub(crate) async fn record_restore(&self, session: &Session, record: RestoreRecord) -> Result<(), CommandError> {
+        match self {
+            Self::Aws(target) => aws::record_restore(session, target, record).await,
+            Self::Local(..) | Self::Hosts(_) => Ok(record.save(self.dir())?),
         }
     }
 

@@ -1,37 +1,27 @@
-//! Ends the restore of a closed cluster, which serves no client until then.
+//! Ends the restore of a closed cluster with `kvctl restore --finish` or `--abandon`.
 //!
 //! `up --restore-from` and the chart's `awaitRestore` form such a cluster. It opens once a restore has loaded every key,
 //! or when the operator abandons that.
 
-use std::time::Duration;
-
+use super::restore::RestoreOptions;
+use crate::cluster::change::record_opened_by_restore;
 use crate::data::bulk::{self, LoadCounts};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::closed_start::{self, RingState};
 use crate::session::Session;
 
-/// A closed cluster refuses at once, and the client would retry that for its whole timeout.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Returns a session whose requests a closed cluster serves. `command` would finish the restore.
-pub(crate) fn restoring_session(session: &Session, command: String) -> Session {
-    let mut session = session.clone();
-    session.restore_command = Some(command);
-    session
-}
-
-/// Whether the cluster refuses clients because of an unfinished restore.
-pub(super) async fn is_closed(session: &Session) -> bool {
-    let mut as_client = session.clone();
-    as_client.restore_command = None;
-    let Ok(client) = as_client.client(PROBE_TIMEOUT) else { return false };
-    let refusal = client.cluster_id().await.err();
-    refusal.is_some_and(|error| error.problem().is_some_and(|problem| problem.kind.ends_with(":restoring")))
-}
-
 /// Reports the counts of a restore, and opens the cluster if every key is loaded.
-pub(crate) async fn finish(session: &Session, counts: &LoadCounts, overwrite: bool) -> Result<Exit, CommandError> {
-    let exit = bulk::report_counts(session, counts, overwrite)?;
+pub(crate) async fn finish(
+    session: &Session,
+    counts: &LoadCounts,
+    options: &RestoreOptions,
+) -> Result<Exit, CommandError> {
+    let exit = bulk::report_counts(session, counts, options.overwrite)?;
+    if options.prefix.is_some() && RingState::ask(&bulk::client(session)?).await != RingState::Open {
+        let error = CommandError::new(Exit::Partial, "the cluster stays closed, because only one prefix was loaded");
+        return Err(closed_start::add_advice(error, "repeat the command without --prefix"));
+    }
     open(session).await?;
     Ok(exit)
 }
@@ -48,18 +38,9 @@ pub(crate) async fn abandon(session: &Session) -> Result<Exit, CommandError> {
     Ok(Exit::Ok)
 }
 
-/// Opens the cluster to clients. Returns whether it was closed.
-pub(super) async fn open(session: &Session) -> Result<bool, CommandError> {
-    let was_closed = !bulk::client(session)?.open_cluster().await?.already;
-    if was_closed {
-        session.ui.note("the cluster is open to clients");
-    }
+/// Returns whether the cluster was closed.
+async fn open(session: &Session) -> Result<bool, CommandError> {
+    let was_closed = closed_start::open(session, &bulk::client(session)?).await?;
+    Box::pin(record_opened_by_restore(session)).await;
     Ok(was_closed)
-}
-
-/// Adds the two ways out of a closed cluster to an error.
-pub(crate) fn add_advice(error: CommandError, finishing_command: &str) -> CommandError {
-    error
-        .hint(format!("to finish the restore: {finishing_command}"))
-        .hint("to serve only the keys loaded so far: kvctl restore --abandon")
 }

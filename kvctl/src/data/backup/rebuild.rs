@@ -1,44 +1,30 @@
-//! `cluster up --restore-from`: creates a lost cluster again and loads a backup into it.
+//! Chooses, verifies and loads the backup of `cluster up --restore-from`. `cluster::change` decides whether to load it.
 //!
 //! The backup is chosen and verified first, so a wrong source creates nothing, and the new nodes' own first backup
-//! cannot be chosen. A new ring is closed to clients until the load has ended. Existing values are kept, so the command
-//! can be repeated.
+//! cannot be chosen. Existing values are kept, so an interrupted load can be repeated.
 
 use std::path::{Path, PathBuf};
 
 use formats::name::BackupSeries;
 
-use super::closed;
 use super::restore::{self, PreparedBackup, RestoreOptions, RestoreOutcome, RestoredTokens};
 use crate::advice::quote_path;
+use crate::cluster::change::BackupToRestore;
 use crate::cluster::credentials::token_copies;
 use crate::cluster::dispatch::{self, Target};
 use crate::data::bulk;
 use crate::error::CommandError;
-use crate::exit_code::Exit;
-use crate::lifecycle::options::{ApiAccess, UpOptions};
-use crate::lifecycle::plan::{Action, Change, ClusterPlan, Subject};
-use crate::lifecycle::unfinished::Unfinished;
-use crate::lifecycle::up_report::UpOutcome;
+use crate::lifecycle::options::ApiAccess;
 use crate::session::Session;
-use crate::state::{restore_note, secrets};
 use crate::ui::{OutputMode, pluralize};
 
-/// A backup that has been chosen and verified for `up --restore-from`.
-pub(crate) struct Rebuild {
-    cluster: String,
-    session: Session,
-    options: RestoreOptions,
-    backup: PreparedBackup,
-}
-
 /// Verifies the backup at `source`. `identities` are private key files.
-pub(crate) async fn prepare(
+pub(crate) async fn prepare<'a>(
     session: &Session,
-    target: &Target,
+    target: &'a Target,
     source: &Path,
     identities: &[PathBuf],
-) -> Result<Rebuild, CommandError> {
+) -> Result<BackupToRestore<'a>, CommandError> {
     let (cluster, mut restore_session) = dispatch::restore_session(session, target)?;
     // Standard output belongs to the report of `up`.
     restore_session.settings.output = OutputMode::Table;
@@ -54,89 +40,18 @@ pub(crate) async fn prepare(
         tokens: RestoredTokens::None,
     };
     let backup = prepare_backup(&restore_session, &options, &cluster).await?;
-
-    session.ui.note(format!(
-        "restores {}: {}",
-        quote_absolute(Path::new(&backup.verified.location)),
-        backup.verified.summary()
-    ));
-    Ok(Rebuild { cluster, session: restore_session, options, backup })
-}
-
-impl Rebuild {
-    /// The restore is a pending change even if the cluster has no other.
-    pub(crate) fn to_plan(&self) -> ClusterPlan {
-        let restore = Change::new(Subject::Data, Action::Create, "the keys of the backup");
-        let mut plan = ClusterPlan::default();
-        plan.add(restore.with_detail(&self.backup.verified.location));
-        plan
-    }
-}
-
-/// Runs the provider's part of `cluster up`, and loads the backup.
-pub(crate) async fn run(
-    session: &Session,
-    target: &Target,
-    up: &UpOptions,
-    rebuild: Rebuild,
-) -> Result<UpOutcome, CommandError> {
-    let Rebuild { cluster, session: restore_session, options, backup } = rebuild;
     let file = quote_absolute(Path::new(&backup.verified.location));
+    session.ui.note(format!("restores {file}: {}", backup.verified.summary()));
 
-    // Without these options, a suggested `up` would leave the cluster empty.
-    let identity_flags: String =
-        options.identities.iter().map(|path| [" --identity ", &quote_absolute(path)].concat()).collect();
-    let restore_flags = format!("--restore-from {file}{identity_flags}");
-    let command = format!("kvctl cluster up {restore_flags}");
-    let up_session = &closed::restoring_session(session, command.clone());
-    let up_result = Box::pin(dispatch::up(up_session, target, up)).await;
-    let outcome = up_result.map_err(|error| session.ui.caller.repeat_for_up(error, &restore_flags))?;
-
-    // `up` may have switched Ctrl-C to a graceful stop, which the restore would not notice before its first write.
-    session.interruption.end_at_once();
-    let restore_session = closed::restoring_session(&restore_session, command.clone());
-    let _tunnels = dispatch::open_tunnels(&restore_session, ApiAccess::Keys).await?;
-    let restore_exit = match Box::pin(load(&restore_session, target, &cluster, &options, backup)).await {
-        Ok(exit) => exit,
-        Err(error) if error.exit() == Exit::Refused => {
-            return Err(
-                error.hint(format!("the cluster is up; to load the backup: kvctl restore {file}{identity_flags}"))
-            );
-        }
-        Err(error) => return Err(closed::add_advice(error, &command)),
-    };
-    restore_note::remove(&dispatch::cluster_dir(session, target)?);
-    Ok(if restore_exit == Exit::Ok { outcome } else { outcome.with_exit(restore_exit) })
-}
-
-/// Runs `cluster up` without a restore. If an earlier one has left the cluster closed, `--start-empty` opens it, and
-/// any other `up` fails.
-pub(crate) async fn run_without_restore(
-    session: &Session,
-    target: &Target,
-    up: &UpOptions,
-) -> Result<UpOutcome, CommandError> {
-    let outcome = Box::pin(dispatch::up(session, target, up)).await?;
-    let Ok(dir) = dispatch::cluster_dir(session, target) else { return Ok(outcome) };
-    let unfinished = Unfinished::load(&dir);
-    let command = unfinished.restore_command();
-    let may_be_closed = command.is_some() || (up.start_empty && secrets::has_closed_start_mark(&dir));
-    if !may_be_closed {
-        return Ok(outcome);
-    }
-
-    let (cluster, cluster_session) = dispatch::restore_session(session, target)?;
-    let _tunnels = dispatch::open_tunnels(&cluster_session, ApiAccess::Keys).await?;
-    if up.start_empty {
-        closed::open(&cluster_session).await?;
-    } else if let Some(command) = command
-        && closed::is_closed(&cluster_session).await
-    {
-        let message = format!("{cluster} serves no client, because its restore is unfinished");
-        return Err(closed::add_advice(CommandError::new(Exit::Partial, message), command));
-    }
-    restore_note::remove(&dir);
-    Ok(outcome)
+    Ok(BackupToRestore {
+        file,
+        identity_flags: identities.iter().map(|path| [" --identity ", &quote_absolute(path)].concat()).collect(),
+        sha256: backup.verified.end.sha256.clone(),
+        cluster_id: backup.verified.head.id.clone(),
+        load: Box::pin(async move {
+            load(&restore_session.detached().restoring(), target, &cluster, &options, backup).await
+        }),
+    })
 }
 
 /// Quotes a path or a URL for a command that may be run from another directory.
@@ -159,20 +74,15 @@ async fn prepare_backup(
     backup.map_err(|error| error.map_text(without_flag_advice))
 }
 
-/// Loads the backup into the rebuilt cluster. Refuses if the cluster still has the id in the backup's header, because
-/// its data was then never lost.
+/// Loads the backup into the closed cluster.
 async fn load(
     session: &Session,
     target: &Target,
     cluster: &str,
     options: &RestoreOptions,
     backup: PreparedBackup,
-) -> Result<Exit, CommandError> {
-    let id = bulk::client(session)?.cluster_id().await?;
-    if id.is_some() && id == backup.verified.head.id {
-        return Err(CommandError::new(Exit::Refused, "the cluster still has the data from which the backup was taken")
-            .hint("nothing was restored, because keys that were deleted since then would come back"));
-    }
+) -> Result<(), CommandError> {
+    let _tunnels = dispatch::open_tunnels(session, ApiAccess::Keys).await?;
 
     // A rehearsal under another name must not accept the original's tokens. But the name in a backup is only that of
     // a context, so the cluster may be the original all the same, and always gets the revocations.
@@ -189,8 +99,8 @@ async fn load(
     let counts = match restore::load(session, options, backup).await? {
         RestoreOutcome::Restored(counts) => counts,
         // A dry run has no counts to report.
-        RestoreOutcome::Checked(..) => return Ok(Exit::Ok),
+        RestoreOutcome::Checked(..) => return Ok(()),
     };
     session.ui.note(format!("restored {}", pluralize(counts.writes.done, "key")));
-    closed::finish(session, &counts, options.overwrite).await
+    bulk::report_counts(session, &counts, options.overwrite).map(drop)
 }

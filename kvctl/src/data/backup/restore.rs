@@ -13,8 +13,8 @@ use formats::choice::{self, BackupCriteria};
 use formats::envelope::Identities;
 use formats::locks;
 use formats::name::{BackupEntry, BackupSeries};
-use kvclient::Client;
 use kvclient::line::Line;
+use kvclient::{Client, ListQuery};
 use kvnode_api::key_text;
 
 use super::age_keys;
@@ -27,6 +27,7 @@ use crate::data::bulk::preview::{self, LoadPreview};
 use crate::data::bulk::{self, EntrySource, LoadCounts, LoadOptions, YIELD_EVERY, preflight, undo};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::closed_start::RingState;
 use crate::session::Session;
 use crate::ui::pluralize;
 
@@ -81,10 +82,16 @@ impl VerifiedBackup {
 struct BackupSource {
     file: File,
     location: String,
-    /// The series in the file name, if the backup was selected by name from a store.
-    expected: Option<BackupSeries>,
-    /// The store from which it was selected, and the earlier backups there, newest first.
-    earlier: Option<(BackupStore, Vec<BackupEntry>)>,
+    /// `None` if the user has named the file.
+    choice: Option<BackupChoice>,
+}
+
+/// A backup that kvctl has picked from a directory or a bucket.
+struct BackupChoice {
+    store: BackupStore,
+    entry: BackupEntry,
+    /// The earlier backups there, newest first.
+    earlier: Vec<BackupEntry>,
 }
 
 impl BackupSource {
@@ -124,6 +131,8 @@ pub(super) struct PreparedBackup {
     source: BackupSource,
     identities: Identities,
     pub(super) verified: VerifiedBackup,
+    /// Whether kvctl has picked it unasked, although it is neither the target's nor that of a predecessor of its name.
+    is_foreign_choice: bool,
 }
 
 pub(crate) async fn run(session: &Session, options: &RestoreOptions) -> Result<RestoreOutcome, CommandError> {
@@ -143,17 +152,22 @@ pub(super) async fn prepare(
     let identities = age_keys::load_identities(&options.identities)?;
     let (source, target) = open(session, options, &identities, find_target).await?;
     let verified = verify(session, &source, options, &identities).await?;
-    if target.is_some_and(|target| !target.is_same_cluster(&BackupSeries::of(&verified.head))) {
+
+    let series = BackupSeries::of(&verified.head);
+    let other_cluster = target.filter(|target| !target.is_same_cluster(&series));
+    if other_cluster.is_some() {
         session.ui.warn("note: the backup comes from a different cluster");
     }
-    Ok(PreparedBackup { source, identities, verified })
+    let is_unasked = source.choice.is_some() && options.cluster.is_none();
+    let is_foreign_choice = is_unasked && other_cluster.is_some_and(|target| target.cluster != series.cluster);
+    Ok(PreparedBackup { source, identities, verified, is_foreign_choice })
 }
 
 /// Checks the token, and stores the backup's keys in the cluster. A dry run only compares backup and cluster.
 pub(super) async fn load(
     session: &Session,
     options: &RestoreOptions,
-    PreparedBackup { source, identities, verified }: PreparedBackup,
+    PreparedBackup { source, identities, verified, is_foreign_choice }: PreparedBackup,
 ) -> Result<RestoreOutcome, CommandError> {
     let undo_file = options.undo_file.as_deref();
     let reader = source.reader(&identities)?;
@@ -176,6 +190,8 @@ pub(super) async fn load(
 
     if options.overwrite {
         confirm_overwrite(session, &cluster, &verified)?;
+    } else if is_foreign_choice {
+        Box::pin(confirm_foreign_keys(session, &cluster, &verified)).await?;
     }
 
     Box::pin(restore_tokens(session, &client, &verified.head, options.tokens)).await?;
@@ -217,6 +233,20 @@ fn confirm_overwrite(session: &Session, cluster: &str, verified: &VerifiedBackup
         describe_backup(&verified.head)
     );
     session.ui.confirm(&what, cluster)
+}
+
+/// Has the user confirm that another cluster's keys are added to those of a cluster in use, which cannot be undone.
+async fn confirm_foreign_keys(session: &Session, cluster: &str, verified: &VerifiedBackup) -> Result<(), CommandError> {
+    let first_key = ListQuery { limit: Some(1), ..ListQuery::default() };
+    let client = bulk::client(session)?;
+    let is_empty = client.list(&first_key).await.is_ok_and(|page| page.items.is_empty());
+    if is_empty || RingState::ask(&client).await == RingState::Closed {
+        return Ok(());
+    }
+
+    let what = format!("{cluster} has keys, and this adds those of another cluster: {}", verified.summary());
+    let named = format!("or name that cluster: --cluster {}", verified.head.cluster.escape_debug());
+    session.ui.confirm(&what, cluster).map_err(|error| error.hint(named))
 }
 
 /// Fails if the cluster would refuse any entry, and otherwise previews the restore.
@@ -263,8 +293,7 @@ async fn open(
     identities: &Identities,
     find_target: impl AsyncFnOnce() -> Option<BackupSeries>,
 ) -> Result<(BackupSource, Option<BackupSeries>), CommandError> {
-    let single_backup =
-        |file| BackupSource { file, location: options.from.display().to_string(), expected: None, earlier: None };
+    let single_backup = |file| BackupSource { file, location: options.from.display().to_string(), choice: None };
     let store = match BackupLocation::parse(&options.from)? {
         BackupLocation::Path(path) if path.is_dir() => BackupStore::Directory(path.to_owned()),
         BackupLocation::Path(_) | BackupLocation::Stream => {
@@ -291,7 +320,7 @@ async fn open(
     let (entry, earlier) = select::pick(session, &store, &criteria, identities).await?;
     let file = store.open(session, &entry.name).await?;
     let location = store.display_path(&entry.name);
-    Ok((BackupSource { file, location, expected: Some(entry.series), earlier: Some((store, earlier)) }, target))
+    Ok((BackupSource { file, location, choice: Some(BackupChoice { store, entry, earlier }) }, target))
 }
 
 /// Downloads the object `key`. Returns `None` if the key should be tried as a directory instead.
@@ -318,13 +347,13 @@ async fn verify(
     let task = session.ui.progress().task(format!("check of {location}"));
     let mut selection = KeySummary::default();
     let mut keys_read = 0;
-    let mut has_data = false;
+    let mut keys_with_data = 0;
     let prefix = options.prefix.as_deref().unwrap_or_default();
     while let Some(line) = reader.next_key().map_err(|error| corruption_error(source, &reader, &error))? {
         let key = backup::decode_key(&line.key);
         if key.starts_with(prefix) {
             selection.add(&key);
-            has_data = has_data || locks::without_lock(line).is_some();
+            keys_with_data += u64::from(!prefix.is_empty() && locks::without_lock(line).is_some());
         }
         keys_read += 1;
         if keys_read % YIELD_EVERY == 0 {
@@ -344,35 +373,45 @@ async fn verify(
     if verified.head.without_quorum {
         session.ui.warn("warning: this backup was read without a quorum; it may miss keys and hold stale values");
     }
-    if !prefix.is_empty() && !has_data {
-        return Err(nothing_to_restore_error(session, source, prefix, identities).await?);
+    if !prefix.is_empty() {
+        Box::pin(refuse_lost_prefix(session, source, prefix, keys_with_data, identities)).await?;
     }
     Ok(verified)
 }
 
-/// Returns the error for a backup without keys of the prefix, as one is that was taken after their deletion.
-async fn nothing_to_restore_error(
+/// Refuses a backup that has no `keys` with the prefix, or that kvctl has picked although it has lost most of them.
+async fn refuse_lost_prefix(
     session: &Session,
-    source: &BackupSource,
+    BackupSource { location, choice, .. }: &BackupSource,
     prefix: &[u8],
+    keys: u64,
     identities: &Identities,
-) -> Result<CommandError, CommandError> {
-    let message = format!("{} has no key to restore with the prefix {}", source.location, key_text::encode(prefix));
-    let error = CommandError::new(Exit::Refused, message).hint("nothing was changed");
-    let Some((store, earlier)) = &source.earlier else { return Ok(error) };
-    Ok(match select::find_with_prefix(session, store, earlier, prefix, identities).await? {
-        Some(entry) => {
-            error.hint(format!("name the newest backup that has such keys: {}", store.display_path(&entry.name)))
-        }
-        None => error.hint("no earlier backup there has such keys either"),
-    })
+) -> Result<(), CommandError> {
+    let mut better = None;
+    if let Some(BackupChoice { store, entry, earlier }) = choice {
+        let candidates = if keys == 0 { earlier } else { choice::before_recent_drop(earlier, entry) };
+        let found = select::find_before_drop(session, store, candidates, (prefix, keys), identities).await;
+        better = found.map(|(entry, keys)| format!("{} ({})", store.display_path(&entry.name), pluralize(keys, "key")));
+    }
+
+    let prefix = key_text::encode(prefix);
+    let message = match keys {
+        0 => format!("{location} has no key to restore with the prefix {prefix}"),
+        _ if better.is_none() => return Ok(()),
+        _ => format!("the newest backup, {location}, has only {} with the prefix {prefix}", pluralize(keys, "key")),
+    };
+    Err(CommandError::new(Exit::Refused, message).hint(match better {
+        Some(better) => format!("nothing was changed; name the file to restore, such as {better}"),
+        None if choice.is_some() => "nothing was changed; no earlier backup there has such keys either".to_owned(),
+        None => "nothing was changed".to_owned(),
+    }))
 }
 
 /// Refuses a backup whose header contradicts its name or the flags.
 fn refuse_mismatch(source: &BackupSource, head: &BackupHeader, options: &RestoreOptions) -> Result<(), CommandError> {
     let series = BackupSeries::of(head);
     // A file that was chosen by its name must be a regular backup of the cluster and prefix in that name.
-    let contradicts_name = source.expected.as_ref().is_some_and(|expected| head.undo || *expected != series);
+    let contradicts_name = source.choice.as_ref().is_some_and(|choice| head.undo || choice.entry.series != series);
     let is_other_cluster = options.cluster.as_ref().is_some_and(|cluster| !choice::matches_cluster(&series, cluster));
     // An undo file holds only the values that one command replaced, so it need not cover a whole prefix.
     let covers_prefix =
@@ -396,8 +435,7 @@ fn refuse_mismatch(source: &BackupSource, head: &BackupHeader, options: &Restore
 fn corruption_error(source: &BackupSource, reader: &BackupReader<'_>, error: &backup::Error) -> CommandError {
     let intact = &reader.checker.verified;
     let mut failed = unusable_error(&source.location, error);
-    let was_chosen_automatically = source.expected.is_some();
-    if was_chosen_automatically {
+    if source.choice.is_some() {
         failed = failed.hint("to restore an older backup, name its file");
     }
     if intact.keys > 0 { failed.hint(bulk::salvage_hint(intact.lines)) } else { failed }

@@ -1,11 +1,12 @@
 //! Picks the backup to restore from a directory or a bucket, and explains a refusal.
 //!
 //! `formats::choice` decides. No newer backup is passed over in silence: one that cannot be read stops the restore,
-//! and those of other clusters or prefixes are mentioned. Nor is an empty or future-dated backup preferred to another.
+//! and those of other clusters or prefixes are mentioned. Nor is an empty or future-dated backup preferred to another,
+//! or one from just after a loss of keys.
 
 use formats::backup::{self, BackupHeader, BackupReader};
 use formats::choice::{self, BackupCriteria, ChoiceError, RestoreConcern};
-use formats::drops::SharpDrop;
+use formats::drops::{self, SharpDrop};
 use formats::envelope::{Identities, UnpackError};
 use formats::locks;
 use formats::name::BackupEntry;
@@ -55,29 +56,30 @@ pub(super) async fn pick(
     Ok((entry.clone(), choice::earlier_backups(&catalog.entries, entry, wanted).into_iter().cloned().collect()))
 }
 
-/// Returns the first of these backups from which a key with the prefix can be restored.
-pub(super) async fn find_with_prefix<'a>(
+/// Returns the first of these backups that has more than twice as many keys with the prefix as `keys`, and its count.
+pub(super) async fn find_before_drop<'a>(
     session: &Session,
     store: &BackupStore,
     backups: &'a [BackupEntry],
-    prefix: &[u8],
+    (prefix, keys): (&[u8], u64),
     identities: &Identities,
-) -> Result<Option<&'a BackupEntry>, CommandError> {
-    let task = session.ui.progress().task("search in older backups");
-    for entry in backups {
+) -> Option<(&'a BackupEntry, u64)> {
+    let task = session.ui.progress().task("comparison with older backups");
+    for entry in backups.iter().filter(|entry| entry.keys().is_none_or(|total| drops::is_sharp_count(total, keys))) {
         task.waiting(&entry.name);
         // Reading never awaits, so Ctrl-C can take effect only here.
         tokio::task::yield_now().await;
 
-        // A backup that cannot be read has no such key to restore.
-        let file = store.open(session, &entry.name).await?;
+        // A backup that cannot be read is no alternative.
+        let Ok(file) = store.open(session, &entry.name).await else { continue };
         let Ok(mut reader) = BackupReader::open(Box::new(file), identities) else { continue };
-        let mut lines = std::iter::from_fn(|| reader.next_with(prefix).ok().flatten());
-        if lines.any(|(_, line)| locks::without_lock(line).is_some()) {
-            return Ok(Some(entry));
+        let lines = std::iter::from_fn(|| reader.next_with(prefix).ok().flatten());
+        let earlier_keys = lines.filter_map(|(_, line)| locks::without_lock(line)).count() as u64;
+        if drops::is_sharp_count(earlier_keys, keys) {
+            return Some((entry, earlier_keys));
         }
     }
-    Ok(None)
+    None
 }
 
 /// Explains why no backup was chosen, and lists the newest one of each cluster and prefix.
@@ -118,6 +120,7 @@ fn report_concerns(
     let mut texts: Vec<String> = concerns.iter().map(|concern| describe_concern(store, chosen, concern)).collect();
     let better_backup = concerns.iter().find_map(|concern| match *concern {
         RestoreConcern::Empty { alternative } | RestoreConcern::FutureDated { alternative } => alternative,
+        RestoreConcern::AfterRecentDrop(drop) => Some(drop.before),
         RestoreConcern::AfterDrop(_) | RestoreConcern::Backdated(_) => None,
     });
 
@@ -145,6 +148,9 @@ fn describe_concern(store: &BackupStore, chosen: &BackupEntry, concern: &Restore
         }
         RestoreConcern::AfterDrop(drop) => {
             format!("{} is the last backup before {}", store.display_path(&drop.before.name), describe_drop(&drop))
+        }
+        RestoreConcern::AfterRecentDrop(drop) => {
+            format!("the newest backup, {file}, was taken after {}", describe_drop(&drop))
         }
         RestoreConcern::Backdated(other) => format!(
             "{} has an earlier date but was written later: it was copied, or a clock was wrong",

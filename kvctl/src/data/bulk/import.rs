@@ -51,10 +51,6 @@ pub(crate) async fn run(session: &Session, options: &ImportOptions) -> Result<Im
     }
 
     let (staging_file, report) = convert_input(session, options)?;
-    for warning in &report.warnings {
-        session.ui.warn(format!("warning: {warning}"));
-    }
-
     let mut staged =
         StagedEntries::open(staging_file, &temp_file(session)?, &report).map_err(|error| temp_file_error(&error))?;
     let total = staged.keys;

@@ -24,6 +24,9 @@ pub(super) const MAX_LISTED_KEYS: usize = 5;
 /// Bytes of an operation besides its key, value and media type: field names, ETag, expiry time, idempotency key.
 const OPERATION_OVERHEAD_BYTES: usize = 350;
 
+const CONFLICT: u16 = 409;
+const PRECONDITION_FAILED: u16 = 412;
+
 /// The number of operations with each outcome.
 #[derive(Debug, Default)]
 pub(crate) struct WriteCounts {
@@ -39,6 +42,23 @@ pub(crate) struct WriteCounts {
     pub(crate) refused: u64,
     /// The key and reason of the first few refusals.
     pub(crate) refusal_examples: Vec<String>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum RetryReason {
+    Failure(String),
+    /// The node finds the time of the first attempt too old. The client renews that time if it is safe.
+    StaleIssueTime(String),
+}
+
+impl RetryReason {
+    /// Makes this the `cause` to report, unless it is only the consequence of an earlier failure.
+    fn update(self, cause: &mut Option<Self>) -> &Self {
+        match self {
+            Self::Failure(_) => cause.insert(self),
+            Self::StaleIssueTime(_) => cause.get_or_insert(self),
+        }
+    }
 }
 
 type InFlightBatch = Pin<Box<dyn Future<Output = Result<WriteCounts, CommandError>>>>;
@@ -131,6 +151,7 @@ async fn send_with_retries(client: Client, mut request: BatchRequest) -> Result<
     // All attempts share their idempotency keys and their issue time, so that a node recognises a retry.
     let issued = IssueTime::default();
     request.operations.iter_mut().for_each(add_idempotency_key);
+    let mut cause = None;
     loop {
         let retry_reason = match attempts.client.batch_issued(&request, options, &issued).await {
             Ok(response) if response.results.len() != request.operations.len() => {
@@ -140,11 +161,16 @@ async fn send_with_retries(client: Client, mut request: BatchRequest) -> Result<
                 None => return Ok(tally),
                 Some(retry_reason) => retry_reason,
             },
-            Err(error) if is_retryable(&error) => error.to_string(),
+            Err(error) if is_retryable(&error) => RetryReason::Failure(error.to_string()),
+            Err(error) if error.problem().is_some_and(|problem| problem.status == CONFLICT) => {
+                RetryReason::StaleIssueTime(error.to_string())
+            }
             Err(error) => return Err(error.into()),
         };
+
+        let (RetryReason::Failure(text) | RetryReason::StaleIssueTime(text)) = retry_reason.update(&mut cause);
         if !attempts.back_off().await {
-            let message = format!("no write succeeded for {} s: {retry_reason}", RETRY_TIMEOUT.as_secs());
+            let message = format!("no write succeeded for {} s: {text}", RETRY_TIMEOUT.as_secs());
             return Err(CommandError::new(Exit::Partial, message)
                 .hint("the operation is only partly done; check the cluster: kvctl cluster status"));
         }
@@ -162,10 +188,11 @@ fn add_idempotency_key(operation: &mut BatchOperation) {
 
 impl WriteCounts {
     /// Counts the final results and leaves the operations to retry. Returns the reason if any remain.
-    fn record_results(&mut self, operations: &mut Vec<BatchOperation>, results: Vec<BatchResult>) -> Option<String> {
-        const CONFLICT: u16 = 409;
-        const PRECONDITION_FAILED: u16 = 412;
-
+    fn record_results(
+        &mut self,
+        operations: &mut Vec<BatchOperation>,
+        results: Vec<BatchResult>,
+    ) -> Option<RetryReason> {
         let mut to_retry = Vec::new();
         let mut retry_reason = None;
         for (operation, result) in std::mem::take(operations).into_iter().zip(results) {
@@ -180,10 +207,9 @@ impl WriteCounts {
                         self.kept_keys.push(result.key);
                     }
                 }
-                // A conflict means that the node rejected the request's timestamp as stale. The client renews the
-                // timestamp for the retry if that is safe.
                 status if is_temporary(status) || status == CONFLICT => {
-                    retry_reason = Some(failure_reason(&result));
+                    let reason = if status == CONFLICT { RetryReason::StaleIssueTime } else { RetryReason::Failure };
+                    reason(failure_reason(&result)).update(&mut retry_reason);
                     to_retry.push(operation);
                 }
                 _ if has_expired(&operation) => self.expired += 1,
@@ -274,10 +300,21 @@ mod tests {
     }
 
     #[test]
+    fn stale_issue_time_does_not_hide_the_failure_that_led_to_it() {
+        for statuses in [[507, 409], [409, 507]] {
+            let why = WriteCounts::default().record_results(&mut operations(2), results(&statuses));
+            assert_eq!(why, Some(RetryReason::Failure("status 507".to_owned())));
+        }
+    }
+
+    #[test]
     fn final_results_are_counted_and_transient_ones_retried() {
         let (mut tally, mut left) = (WriteCounts::default(), operations(5));
         let why = tally.record_results(&mut left, results(&[201, 412, 504, 413, 204]));
-        assert_eq!((tally.done, tally.kept, tally.refused, why.as_deref()), (2, 1, 1, Some("status 504")));
+        assert_eq!(
+            (tally.done, tally.kept, tally.refused, why),
+            (2, 1, 1, Some(RetryReason::Failure("status 504".to_owned())))
+        );
         assert_eq!(left, [BatchOperation::Get { key: "2".to_owned() }]);
         assert_eq!(tally.refusal_examples, ["k: status 413"]);
         assert!(tally.record_results(&mut left, results(&[409])).is_some());

@@ -88,7 +88,9 @@ pub(crate) async fn delete_prefix(
 
     let mut undo_file = undo_file.map(Path::to_owned);
     if count > 0 {
-        session.ui.confirm(&format!("This deletes {count}: {what}"), &count.to_string())?;
+        let scope =
+            if prefix.is_empty() { "in the cluster".to_owned() } else { format!("with the prefix {prefix_text}") };
+        session.ui.confirm(&format!("This deletes {} {scope}", pluralize(count, "key")), &count.to_string())?;
         if undo_file.is_none() && session.settings.interactive && !session.settings.yes {
             undo_file = offer_undo_file(session)?;
         }

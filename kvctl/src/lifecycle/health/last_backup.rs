@@ -36,7 +36,8 @@ impl LastBackup {
 
 pub(crate) fn check(health: &HealthDocument) -> DoctorCheck {
     let Some(backup) = LastBackup::from_health(health) else {
-        return DoctorCheck::new("backup", CheckGrade::Ok, "no backup is recorded");
+        return DoctorCheck::new("backup", CheckGrade::Warning, "no backup is recorded")
+            .with_fix("to take one every day: kvctl backup DIRECTORY --schedule daily --install");
     };
     DoctorCheck::new("backup", if backup.overdue { CheckGrade::Warning } else { CheckGrade::Ok }, backup.text())
         .with_fix("check the backup timer, and take a backup now: kvctl backup DIRECTORY")

@@ -18,9 +18,9 @@ impl ClusterAssessment {
         let is_admitted = admit(Operation::StartNode, &unfinished).is_ok();
         for condition in self.evaluation.health.iter_mut().flat_map(|health| &mut health.conditions) {
             if let Some(command) =
-                unfinished.restore_command().filter(|_| condition.topic.as_deref() == Some(RESTORE_TOPIC))
+                unfinished.restore().unfinished.as_ref().filter(|_| condition.topic.as_deref() == Some(RESTORE_TOPIC))
             {
-                condition.advice.commands = vec![command.to_owned()];
+                condition.advice.commands = vec![command.clone()];
             }
 
             let is_away = matches!(condition.kind, ConditionKind::NodeDown | ConditionKind::NodeUnreachable);
@@ -32,7 +32,8 @@ impl ClusterAssessment {
                     Advice { action: format!("start {node}"), commands: vec![format!("kvctl node start {node}")] };
             }
         }
-        self.unfinished = unfinished;
+        let has_ring = self.health().is_some_and(|health| health.epoch > 0);
+        self.unfinished = if has_ring { unfinished.apart_from_restore() } else { unfinished };
         self
     }
 

@@ -40,7 +40,7 @@ fn all_states() -> Vec<(usize, Unfinished)> {
             let has = |bit: u8| bits & (1 << bit) != 0;
             let nodes = has(2).then(|| "b1".parse().expect("a name")).into_iter().collect();
             let unfinished = Unfinished {
-                restore_command: None,
+                restore: Default::default(),
                 roll: roll.clone(),
                 repairs: RepairRecord { is_down: has(0), is_refreshing: has(1), unfinished: nodes },
                 has_node_change: has(3),

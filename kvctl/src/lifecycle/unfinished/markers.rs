@@ -9,15 +9,15 @@ use crate::roll::runner::journal_file;
 use crate::state::aws::{
     DAEMON_FILE, DaemonRecord, JOBS_PENDING_FILE, RepairRecord, TRANSITION_FILE, UNDELIVERED_FILE,
 };
-use crate::state::{ClusterDir, hosts, restore_note};
+use crate::state::restore::RestoreRecord;
+use crate::state::{ClusterDir, hosts};
 
 /// The markers of one cluster. Only a cluster in AWS has those after `has_node_change`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Unfinished {
     /// The roll whose journal is on this machine, or the reason why that cannot be read.
     pub(super) roll: Option<Result<SavedRoll, CommandError>>,
-    /// The command that finishes the last restore that this machine has begun. The ring shows whether it is unfinished.
-    pub(super) restore_command: Option<String>,
+    pub(super) restore: RestoreRecord,
     /// Whether `up` has begun to change the nodes.
     pub(super) has_node_change: bool,
     /// Whether the first `up` has yet to start a node.
@@ -46,11 +46,11 @@ impl Unfinished {
 
         let record = DaemonRecord::load_if_readable(dir);
         let unreadable_record = record.is_none().then(|| path(DAEMON_FILE).display().to_string());
-        let DaemonRecord { is_first_start, repairs, .. } = record.unwrap_or_default();
+        let DaemonRecord { is_first_start, repairs, restore, .. } = record.unwrap_or_default();
 
         Self {
             roll: journal_file::load(dir).transpose().map(|journal| journal.map(with_kind)),
-            restore_command: restore_note::load(dir),
+            restore: RestoreRecord::load(dir).unwrap_or(restore),
             has_node_change: is_local_resize || hosts::target_spec_file(dir).exists() || path(TRANSITION_FILE).exists(),
             is_first_start,
             repairs,
@@ -76,8 +76,13 @@ impl Unfinished {
         self.roll.as_ref()?.as_ref().ok()
     }
 
-    pub(crate) fn restore_command(&self) -> Option<&str> {
-        self.restore_command.as_deref()
+    pub(crate) const fn restore(&self) -> &RestoreRecord {
+        &self.restore
+    }
+
+    /// Returns the value for a report in which the ring itself has said whether it is closed.
+    pub(crate) fn apart_from_restore(self) -> Self {
+        Self { restore: RestoreRecord::default(), ..self }
     }
 
     pub(crate) const fn repairs(&self) -> &RepairRecord {

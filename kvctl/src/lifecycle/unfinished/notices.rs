@@ -91,6 +91,11 @@ impl Unfinished {
             add("record", &summary, "restore the file, or write it again: kvctl cluster up");
         }
 
+        if let Some(command) = &self.restore.unfinished {
+            let advice = format!("to finish it: {command}; if another machine has finished it: kvctl cluster up");
+            add("restore", "a restore is running or was interrupted, so no client is served", &advice);
+        }
+
         if self.repairs.is_down {
             let advice = "to finish it: kvctl cluster down; to bring the cluster back: kvctl cluster up";
             add("down", "`cluster down` is running or was interrupted, so scheduled repairs are off", advice);

@@ -313,6 +313,9 @@ pub(super) fn print_preview(
     if let Some(why) = preview.change.as_ref().and_then(ChangeReview::rejection) {
         preview.reasons.insert(0, UnsafeReason::Rejected { why: why.to_owned() });
     }
+    if observation.answering().any(|(_, report)| report.is_closed) {
+        preview.reasons.push(UnsafeReason::Closed);
+    }
     let RollPreview { reasons, batches, change, .. } = &preview;
     let exit = if reasons.is_empty() { Exit::Ok } else { Exit::Refused };
     let (verdict, tone) = if reasons.is_empty() { ("SAFE", Tone::Good) } else { ("REFUSED", Tone::Bad) };

@@ -266,6 +266,7 @@ impl SimRollCluster {
             process: node.process.to_string(),
             not_ready: (!ready).then(|| "draining or starting".to_owned()),
             draining: node.draining,
+            is_closed: false,
             epoch: (node.epoch, "hash".to_owned()),
             in_flight: 0,
             clock: ClockOffset { micros: node.clock, uncertainty: Duration::from_millis(5) },

@@ -51,6 +51,7 @@ const CASES: &[KeyCase] = &[
     ),
     case("", "waivers: [{check: KV-EC2-005, resource: instance/a1, reason: known, until: 2040-01-01}]"),
     case("backups: daily", "backups: 'off'"),
+    case("{backups: daily, alerts: ops@example.com}", "{backups: hourly, alerts: ops@example.com}"),
     case("backup_days: 14", "backup_days: 7"),
     case("", "alerts: ops@example.com"),
     case("", "prometheus: server"),

@@ -12,6 +12,7 @@ use crate::change::cluster::RunningAwsCluster;
 use crate::commands::references::write_spec;
 use crate::harness::{AwsTestBed, DOWN};
 use crate::instances::{bed_with_node_addresses, write_daemon_wrapper};
+use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
 const SETTING: &str = "drain-timeout = '7s'";
 
@@ -133,15 +134,51 @@ fn new_instances_of_a_lost_cluster_form_a_closed_ring_from_its_kept_parameters()
     let cluster = RunningAwsCluster::start(&bed);
     cluster.kvctl("backup saved/", 0);
 
-    // The mark stays after the restore, so an empty start must open its ring too.
+    // The mark stays after the restore, so an empty start must remove it.
     for choice in ["--restore-from saved/", "--start-empty"] {
         cluster.kvctl("cluster down --yes", 0);
         let kept = bed.inventory();
         for node in ["a1", "b1", "c1"] {
             bed.client().ec2("DeleteVolume", &[("VolumeId", kept.id(&format!("kvstore-dev-vol-{node}")))]).xml();
         }
-        assert!(cluster.kvctl(&format!("{UP} {choice}"), 0).stderr.contains("the cluster is open to clients"));
+        let was_closed = cluster.kvctl(&format!("{UP} {choice}"), 0).stderr.contains("the cluster is open to clients");
+        assert_eq!(was_closed, choice != "--start-empty");
         assert_eq!(cluster.kvctl("kv list", 0).stdout.contains("key1"), choice != "--start-empty");
+    }
+}
+
+#[test]
+#[ignore = "deep: aws"]
+fn machine_without_the_plugin_learns_of_an_unfinished_restore() {
+    let Some((_turn, bed)) = bed_with_node_addresses() else { return };
+    let cluster = RunningAwsCluster::start(&bed);
+    cluster.kvctl("backup saved", 0);
+    let restore = format!("{UP} --restore-from saved");
+    let elsewhere = |line: &str| bed.kvctl(&format!("{line} -f cluster.yaml --state-dir second"));
+
+    // The first run dies before the ring exists, and the second one after it.
+    for actions in ["CreateVolume", "RegisterTargets"] {
+        cluster.kvctl("cluster down --yes", 0);
+        let kept = bed.inventory();
+        for node in ["a1", "b1", "c1"] {
+            bed.client().ec2("DeleteVolume", &[("VolumeId", kept.id(&format!("kvstore-dev-vol-{node}")))]).xml();
+        }
+        bed.kvctl_with(
+            &restore,
+            vec![FaultRule { actions, when: Trigger::First(1), effect: FaultEffect::KillAfter }],
+            0,
+        );
+        bed.proxy.reset(Vec::new(), 0);
+
+        let plain = elsewhere("cluster up --yes --start-empty --lock-timeout 5m");
+        assert!(plain.exits(14).stderr.contains("--restore-from"), "{plain}");
+        assert!(elsewhere("cluster status").exits(10).stdout.contains("restore is unfinished"));
+        elsewhere("cluster plan").exits(10);
+
+        cluster.kvctl(&restore, 0);
+        cluster.assert_converged("a1 b1 c1");
+        elsewhere("cluster status").exits(0);
+        elsewhere("cluster up").exits(0);
     }
 }
 

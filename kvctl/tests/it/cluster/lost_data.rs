@@ -1,7 +1,9 @@
 //! A local cluster that has lost every store is restored or started empty only on request, and `cluster up` handles
 //! the loss of one store. Its advice is run as printed.
 
+use std::io::{BufRead, BufReader};
 use std::process::Command;
+use std::process::Stdio;
 use std::time::Duration;
 
 use testkit::wait::eventually;
@@ -77,6 +79,11 @@ fn restored_cluster_serves_no_client_until_its_restore_is_finished_or_abandoned(
             assert!(run.exit != 0 && run.stderr.contains("being restored"), "{line}: {}", run.stderr);
         }
 
+        assert!(local.exits(14, "cluster up --start-empty").contains("--abandon"));
+        assert!(local.exits(10, "cluster plan").starts_with("BLOCKED"));
+        assert!(local.exits(13, "rolling-restart --dry-run").contains("restore is unfinished"));
+        assert!(local.exits(14, "restore saved/ --finish --prefix greeting").contains("stays closed"));
+
         let status = local.json(10, "cluster status");
         let condition = &status["conditions"][0];
         assert_eq!(condition["topic"], "restore_unfinished", "{status}");
@@ -84,8 +91,58 @@ fn restored_cluster_serves_no_client_until_its_restore_is_finished_or_abandoned(
         let finish = finish.trim_start_matches("kvctl ").replace("HOME", &local.path("").to_string_lossy());
         local.succeeds(if is_abandoned { "restore --abandon --yes" } else { &finish });
         assert_eq!(local.succeeds("kv list"), if is_abandoned { "greeting\n" } else { "greeting\nlarge\n" });
-        local.succeeds("cluster up");
+        local.succeeds("cluster plan");
         local.succeeds("cluster status");
+
+        // Running or stopped, an open cluster gets no deleted key back.
+        local.succeeds("kv delete greeting");
+        for line in ["cluster status", "cluster down"] {
+            local.succeeds(line);
+            let repeated = local.exits(if is_abandoned { 13 } else { 0 }, "cluster up --restore-from saved/");
+            assert!(repeated.contains(if is_abandoned { "kvctl restore " } else { "already restored" }), "{repeated}");
+            local.exits(1, "kv get greeting");
+            local.succeeds("cluster plan");
+        }
+    }
+}
+
+/// Kills the restore once it has printed each of its lines. Every second round continues with a state directory that has
+/// no record of the restore, as on another machine.
+#[test]
+#[ignore = "deep: resume"]
+fn restore_that_is_killed_at_any_step_ends_complete_and_hides_no_key() {
+    let local = LocalTestCluster::started();
+    let rows: String = (0..3_000).map(|number| format!("shop/{number},v\n")).collect();
+    std::fs::write(local.path("keys.csv"), rows).expect("written");
+    local.succeeds("-q kv import keys.csv --overwrite --yes");
+    local.succeeds("-q backup saved");
+
+    for round in 0.. {
+        local.succeeds("-q cluster down --delete-data --yes");
+        let restore = format!("{} --restore-from saved", local.first_up());
+        let mut child = local.command(&restore).stderr(Stdio::piped()).stdout(Stdio::null()).spawn().expect("kvctl");
+        let mut lines = BufReader::new(child.stderr.take().expect("a pipe")).lines();
+        let has_ended = lines.nth(round / 2).is_none();
+        child.kill().and_then(|()| child.wait()).expect("it has ended");
+        if has_ended {
+            return assert!(round > 10, "it has only {round} steps");
+        }
+        if !local.dir().join("cluster.json").exists() {
+            local.succeeds(&restore);
+            continue;
+        }
+
+        let is_closed = local.run("cluster status").stdout.contains("a restore is unfinished");
+        if round % 2 == 1 && is_closed {
+            std::fs::remove_file(local.dir().join("restore.json")).expect("it was recorded");
+        }
+        let plain = local.run("cluster up");
+        assert_ne!(local.run("kv get shop/2999 --timeout 1s").exit, 1, "round {round}: {plain}");
+        if plain.exit != 0 {
+            local.follow_hint(&plain.exits(14).stderr.replace("SOURCE", "saved"), "to finish the restore: ");
+        }
+        assert_eq!(local.succeeds("kv count").trim(), "3000", "round {round}");
+        local.succeeds("cluster plan");
     }
 }
 

@@ -148,6 +148,8 @@ fn logs_filter_by_node_and_survive_down() {
 #[test]
 fn bench_reports_consistent_results_and_removes_its_keys() {
     let local = LocalTestCluster::started();
+    let users_keys = ["bench/00000001", "bench/watched/1"];
+    users_keys.iter().for_each(|key| drop(local.succeeds(&format!("-q kv put {key} mine"))));
     let document = local.json(0, "bench --fail-on-errors --duration 1s --warmup 0s -c 2 --keys 100 --keep-keys");
     let run = &document["runs"][0];
     let number_at = |pointer: &str| run.pointer(pointer).and_then(serde_json::Value::as_f64).unwrap_or(-1.0);
@@ -164,9 +166,11 @@ fn bench_reports_consistent_results_and_removes_its_keys() {
         number_at("/server/micros_per_operation") > 0.0 && number_at("/client_micros_per_operation") > 0.0,
         "{run}"
     );
-    assert_eq!(local.succeeds("kv list bench/").lines().count(), 100);
+    assert_eq!(local.succeeds("kv list bench/").lines().count(), 102);
     local.succeeds("bench --fail-on-errors --duration 1s --warmup 0s -c 2 --keys 100");
-    assert_eq!(local.succeeds("kv list bench/").lines().count(), 0, "it removes its keys");
+    local.succeeds("bench --watchers 1 --duration 1s --warmup 0s");
+    assert_eq!(local.succeeds("kv list bench/").lines().count(), 2, "it removes its keys");
+    assert_eq!(users_keys.map(|key| local.succeeds(&format!("kv get {key}"))), ["mine"; 2]);
 }
 
 #[test]

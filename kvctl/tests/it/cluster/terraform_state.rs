@@ -182,7 +182,7 @@ fn restore_brings_back_a_deleted_state_and_moves_no_lock() {
     local.succeeds("-q backup saved/");
 
     let refusal = local.exits(13, "restore saved/ --prefix terraform/");
-    let older = refusal.lines().find_map(|line| line.split_once("has such keys: ")).expect("a backup").1;
+    let older = refusal.lines().find_map(|line| line.split_once("such as ")?.1.split(' ').next()).expect("a backup");
     local.succeeds(&format!("restore {older} --prefix terraform/"));
     assert_eq!(lock_and_state(), (None, true));
     assert!(local.exits(13, "restore saved/ --prefix other/").contains("no earlier backup"));

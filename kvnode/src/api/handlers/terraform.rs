@@ -75,8 +75,10 @@ pub(super) async fn respond<S: NodeService>(
         StateAction::Read => read(api, key, &mut ticket).await,
         StateAction::Write => write(api, key, lock_id, parts, body, &mut ticket).await,
         StateAction::Delete => {
-            // With `unlock_method = "DELETE"`, the request has lock info, and must not remove the state.
-            if parse_lock(&body::read(body, MAX_INFO_BYTES).await?).is_ok() {
+            // With `unlock_method = "DELETE"`, the request has lock info, and must not remove the state. That of
+            // `force-unlock` is empty, but Terraform still sends its checksum, which a real deletion lacks.
+            let has_lock_info = parse_lock(&body::read(body, MAX_INFO_BYTES).await?).is_ok();
+            if has_lock_info || parts.headers.contains_key("content-md5") {
                 return Err(misconfiguration::lock_method_error());
             }
             delete(api, key, lock_id, &mut ticket).await
@@ -125,12 +127,12 @@ async fn read<S: NodeService>(api: &Api<S>, key: Key, ticket: &mut AdmissionTick
     Ok(response)
 }
 
-/// Write a Terraform state, as the holder of its lock.
+/// Write a Terraform state that is unlocked, or as the holder of its lock.
 ///
 /// PUT and PATCH do the same.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/terraform/{name}", operation_id = "putState", tag = "terraform",
     params(("name" = String, Path, description = "Name of the state"),
-           ("ID" = String, Query, description = "Id of the lock")),
+           ("ID" = Option<String>, Query, description = "Id of the lock, if the state is locked")),
     request_body(content = inline(openapi::RawState), content_type = "application/octet-stream",
         description = "The state: at most 16 MiB, and just under 1 MiB after compression. `Content-MD5` is verified"),
     responses((status = 200, description = "Durable"), (status = 409, response = openapi::ProblemAnswer),

@@ -49,11 +49,10 @@ async fn read(api: &Api<FakeNode>) -> String {
 }
 
 #[tokio::test]
-async fn only_the_holder_of_the_lock_writes() {
+async fn only_the_holder_writes_a_locked_state() {
     let api = api(&node(), Limits::default());
     let (a, b) = (&*lock_info_json("a"), &*lock_info_json("b"));
-    assert_statuses(&api, &[("GET", "", "", 404), ("POST", "", &state(1), 409), ("POST", "?ID=a", &state(1), 409)])
-        .await;
+    assert_statuses(&api, &[("GET", "", "", 404), ("POST", "?ID=a", &state(1), 409)]).await;
     assert_statuses(&api, &[("LOCK", "", a, 200), ("GET", "", "", 404), ("POST", "?ID=a", &state(1), 200)]).await;
     let refused = send_request(&api, &format!("LOCK {STATE}"), &[], lock_info_json("b")).await;
     assert_eq!((refused.status.as_u16(), &*refused.text()), (423, a));
@@ -79,6 +78,8 @@ async fn settings_of_other_servers_work_or_fail_at_the_lock() {
     assert_statuses(&api, &[("POST", "", a, 400), ("PUT", "", a, 400), ("LOCK", "", a, 200)]).await;
     assert_statuses(&api, &[("PUT", "?ID=a", &state(1), 200), ("PATCH", "?ID=a", &state(2), 200)]).await;
     assert_statuses(&api, &[("DELETE", "", a, 400), ("UNLOCK", "", a, 200), ("DELETE", "", a, 400)]).await;
+    let empty_body = [("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg==")];
+    assert_eq!(send_request(&api, &format!("DELETE {STATE}"), &empty_body, "").await.status, 400);
     assert_eq!(read(&api).await, state(2));
 
     // A state that has had such a name since an earlier release keeps working.

@@ -16,7 +16,7 @@ const INFRA: ImportRules = &[
     ("desired", &["network", "resource", "user_data"]),
     ("observed", &["resource"]),
     ("plan", &["observed", "resource", "topology::NodeName"]),
-    ("pricing", &["resource"]),
+    ("pricing", &["network::Network", "resource"]),
     (
         "provider",
         &[

@@ -3,7 +3,7 @@
 //! The expected values were compared with Python's `csv` (strict) and `json`, python-dotenv, npm's dotenv, `sh` and
 //! Docker Compose.
 
-use super::{ConvertOptions, check, convert_to_lines};
+use super::{ConvertOptions, check, check_ambiguous, convert_to_lines};
 
 #[test]
 fn csv_refuses_malformed_quoting() {
@@ -29,7 +29,7 @@ fn csv_accepts_unambiguous_quotes() {
     check("key,value\na,5\" disk\nb,{\"c\":1}\nc,\"C:\\dir\\\"", &[r#"a=5\" disk"#, r#"b={\"c\":1}"#, r"c=C:\\dir\\"]);
     check("key,value\na,\"\"\"\\\"\"\"\"\"", &[r#"a=\"\\\"\""#]);
     check("key, value\n\"a\" , \" x, y \" \n", &["a= x, y "]);
-    check("\"Shop\" settings\nkey,value\n\"a\",1", &["a=1", "warning: line 1: rows above..."]);
+    check("\"Shop\" settings\nkey,value\n\"a\",1", &["a=1"]);
 }
 
 #[test]
@@ -41,13 +41,13 @@ fn byte_order_mark_of_a_joined_file_is_refused() {
 }
 
 #[test]
-fn csv_warns_about_other_dialects() {
+fn csv_of_other_dialects_is_ambiguous() {
     for value in [r"\N", r#""C:\\dir""#, r#"say \"hi\""#, r#""x\""#] {
-        check(&format!("key,value\na,{value}"), &["a=...", "warning: line 2: backslashes are stored..."]);
+        check_ambiguous("", &format!("key,value\na,{value}"), &["a=..."], "line 2: backslashes would be stored");
     }
-    check("key\tvalue\na\tx\\ny", &[r"a=x\\ny", "warning: line 2: backslashes are stored..."]);
-    check("key,value\na, \"x\"", &[r#"a= \"x\""#, "warning: line 2: the quotes are stored..."]);
-    check("key,value\n'a','x'", &["...", "warning: line 2: the quotes are stored..."]);
+    check_ambiguous("", "key\tvalue\na\tx\\ny", &[r"a=x\\ny"], "line 2: backslashes would be stored");
+    check_ambiguous("", "key,value\na, \"x\"", &[r#"a= \"x\""#], "line 2: the quotes would be stored");
+    check_ambiguous("", "key,value\n'a','x'", &["..."], "line 2: the quotes would be stored");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn csv_round_trips_every_short_value() {
         writer.write_record(["key", "value"]).unwrap();
         values.iter().for_each(|value| writer.write_record(["k", value]).unwrap());
         let mut found = convert_to_lines(&writer.into_inner().unwrap(), &ConvertOptions::default());
-        found.retain(|line| !line.starts_with("warning"));
+        found.retain(|line| !line.starts_with("refused"));
         assert_eq!(found.len(), values.len());
         for (found, value) in found.iter().zip(&values) {
             assert_eq!(*found, format!("k={}", value.as_bytes().escape_ascii()));
@@ -81,10 +81,11 @@ fn dotenv_refuses_malformed_quoting() {
 }
 
 #[test]
-fn dotenv_warns_where_readers_disagree() {
-    for (written, stored, warning) in [
+fn dotenv_is_ambiguous_where_readers_disagree() {
+    for (written, stored, reason) in [
         ("$HOME/x", "$HOME/x", "${...}"),
         ("\"$A $$\"", "$A $$", "${...}"),
+        ("db://${HOST}/a", "db://${HOST}/a", "${...}"),
         ("$(date)", "$(date)", "${...}"),
         ("`a b`", "`a b`", "backticks"),
         (r"$'a\n'", r"$'a\n'", "backticks"),
@@ -100,7 +101,7 @@ fn dotenv_warns_where_readers_disagree() {
         ("'a'#b", "a", "the text from #"),
     ] {
         let entry = format!("A={}", stored.as_bytes().escape_ascii());
-        check(&format!("A={written}\n"), &[&entry, &format!("warning: line 1: {warning}...")]);
+        check_ambiguous("", &format!("A={written}\n"), &[&entry], &format!("line 1: {reason}"));
     }
 }
 

@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::apply::{self, AFTER_CHANGES, TerraformPlan};
 use super::driver::{DEFAULT_TIMEOUT, StateSource, TerraformDriver, TerraformSetup};
 use super::output;
+use super::variables;
 use crate::aws::account::connection::AwsConnection;
 use crate::aws::change::{StageEngine, StageScope, StagesOutcome};
 use crate::aws::engine::interface::{Engine, UpSummary};
@@ -22,9 +23,11 @@ use crate::aws::resources::observe;
 use crate::aws::state::AwsCommand;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
+use crate::lifecycle::closed_start;
 use crate::lifecycle::options::UpOptions;
 use crate::lifecycle::plan::ClusterPlan;
 use crate::lifecycle::up_report::UpOutcome;
+use crate::state::secrets;
 use crate::ui::Stream;
 
 /// The JSON output of a Terraform apply.
@@ -90,7 +93,14 @@ impl Engine for TerraformEngine<'_> {
     async fn plan(&self, pending: &PendingChange<'_>) -> Result<(ClusterPlan, TerraformSteps), CommandError> {
         let driver = &self.driver;
         output::print_cautions(self.command.session, pending);
-        driver.write_variables(pending.has_parameters())?;
+        let has_parameters = pending.has_parameters();
+        // The files must not change between the plan and its apply, so a new token list gets its mark now.
+        if !has_parameters {
+            let dir = &self.command.target.dir;
+            variables::create_missing_secrets(self.command.target, has_parameters)?;
+            secrets::set_closed_start_mark(dir, closed_start::starts_closed(dir, self.options))?;
+        }
+        driver.write_variables(has_parameters)?;
 
         let bucket = driver.bucket_status().await?;
         let source = StateSource::of(&bucket);

@@ -19,7 +19,6 @@ use crate::aws::control::material;
 use crate::aws::nodes::prometheus;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::lifecycle::closed_start;
 use crate::session::Session;
 use crate::state::{ClusterDir, rotation, secrets};
 use crate::tools::digest;
@@ -56,7 +55,7 @@ pub(crate) async fn run(
 }
 
 /// Creates the secret files that the directory lacks, unless AWS already holds copies.
-fn create_missing_secrets(target: &AwsTarget, aws_has_secrets: bool) -> Result<(), CommandError> {
+pub(super) fn create_missing_secrets(target: &AwsTarget, aws_has_secrets: bool) -> Result<(), CommandError> {
     ClusterDir::ensure_dir(target.dir.root())?;
     if aws_has_secrets {
         // An existing cluster's secrets may still be in the legacy directory, which all clusters of one name shared.
@@ -77,10 +76,6 @@ pub(super) fn build(
     let AwsTarget { dir, network, .. } = target;
     if let MissingSecrets::Create { aws_has_secrets } = missing {
         create_missing_secrets(target, aws_has_secrets)?;
-        // The files must not change between the plan and its apply.
-        if !aws_has_secrets {
-            closed_start::record_and_mark(session, dir)?;
-        }
     }
 
     let or_placeholder = |file: PathBuf| match missing {

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::advice::quote_path;
 use crate::data::backup::closed;
 use crate::data::backup::restore::{self, RestoreOptions, RestoreOutcome, RestoredTokens, VerifiedBackup};
 use crate::data::bulk;
@@ -81,8 +80,7 @@ struct RestorePreviewJson<'a> {
 /// The backup is corrupt, truncated or ambiguous (exit 13, nothing was changed), or the cluster rejects the writes.
 pub(crate) async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit, CommandError> {
     let Some(from) = &restore.from else { return closed::abandon(session).await };
-    let command = format!("kvctl restore {} --finish", quote_path(from));
-    let session = if restore.finish { &closed::restoring_session(session, command) } else { session };
+    let session = if restore.finish { &session.clone().restoring() } else { session };
 
     let options = RestoreOptions {
         from: from.clone(),
@@ -96,7 +94,7 @@ pub(crate) async fn run(session: &Session, restore: &RestoreArgs) -> Result<Exit
     };
     match restore::run(session, &options).await? {
         RestoreOutcome::Checked(verified, preview) => show(session, &verified, preview.as_ref()).map(|()| Exit::Ok),
-        RestoreOutcome::Restored(tally) if restore.finish => closed::finish(session, &tally, restore.overwrite).await,
+        RestoreOutcome::Restored(tally) if restore.finish => closed::finish(session, &tally, &options).await,
         RestoreOutcome::Restored(tally) => bulk::report_counts(session, &tally, restore.overwrite),
     }
 }

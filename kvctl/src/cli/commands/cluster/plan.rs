@@ -10,7 +10,6 @@ use crate::cluster::dispatch::{self, Target};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
-use crate::lifecycle::plan::ClusterPlan;
 use crate::session::Session;
 
 /// Show what `up` would do.
@@ -51,10 +50,5 @@ pub(super) async fn run(session: &Session, target: &Target, plan: &ClusterPlanAr
         skip_preflight: plan.skip_preflight,
         ..UpOptions::default()
     };
-    dispatch::with_provider_end_event(
-        session,
-        target,
-        change::preview(session, target, &options, ClusterPlan::default()),
-    )
-    .await
+    dispatch::with_provider_end_event(session, target, change::preview(session, target, &options, None)).await
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::flags::{AnsibleArgs, EngineArgs, LayoutArgs, REPAIRS_HEADING, RepairArgs, tool_options};
 use crate::cluster::change;
 use crate::cluster::dispatch::{self, Target};
-use crate::data::backup::rebuild::{self, Rebuild};
+use crate::data::backup::rebuild;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
@@ -123,20 +123,15 @@ pub(super) async fn run(session: &Session, target: &Target, up: &UpArgs) -> Resu
         if up.repair_only {
             return Box::pin(dispatch::repair(session, target, &options)).await;
         }
-        let rebuild = match &up.restore_from {
+        let backup = match &up.restore_from {
             Some(source) => Some(Box::pin(rebuild::prepare(session, target, source, &up.identity)).await?),
             None => None,
         };
-        let restore = rebuild.as_ref().map(Rebuild::to_plan).unwrap_or_default();
         if up.dry_run {
-            return change::preview(session, target, &options, restore).await;
+            Box::pin(change::preview(session, target, &options, backup)).await
+        } else {
+            Box::pin(change::up(session, target, &options, backup)).await
         }
-
-        let bring_up = async |options: &UpOptions| match rebuild {
-            Some(rebuild) => Box::pin(rebuild::run(session, target, options, rebuild)).await,
-            None => Box::pin(rebuild::run_without_restore(session, target, options)).await,
-        };
-        Box::pin(change::up(session, target, &options, restore, bring_up)).await
     };
     dispatch::with_provider_end_event(session, target, command).await
 }

@@ -1,6 +1,7 @@
 //! `kvctl kv export`: prints keys, values and metadata as JSON lines.
 //!
 //! `kvctl kv import` loads them into any cluster. Unlike `kvctl backup`, an export has no checksums and cannot resume.
+//! Until it is complete, its output ends in the middle of a line, so that an import can detect a failed export.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -14,6 +15,8 @@ use crate::data::bulk::{self, PageCursor};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;
+
+const LINE_END: &[u8] = b"}\n";
 
 /// Export keys, values and metadata as JSON lines.
 #[derive(Debug, clap::Args)]
@@ -38,7 +41,6 @@ pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, 
 
     let mut text = Vec::new();
     while let Some(items) = pages.next().await? {
-        text.clear();
         for item in items {
             let line = Line::of(item).ok_or_else(|| CommandError::failed("a node listed a key without its value"))?;
             if is_ambiguous_base64(&line.value) {
@@ -47,8 +49,12 @@ pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, 
                 line.write(&mut text);
             }
         }
-        session.ui.bytes(&text)?;
+
+        debug_assert!(text.is_empty() || text.ends_with(LINE_END));
+        let withheld = text.len().saturating_sub(LINE_END.len());
+        session.ui.bytes(text.drain(..withheld).as_slice())?;
         session.ui.stop_if_output_closed()?;
     }
+    session.ui.bytes(&text)?;
     Ok(Exit::Ok)
 }

@@ -54,12 +54,15 @@ pub struct ImportArgs {
     /// Treatment of keys that have a lease in etcd [default: refuse the file]
     #[arg(long, value_enum, value_name = "ACTION")]
     pub leased_keys: Option<LeasedKeysArg>,
-    /// Accept a truncated backup, or an export of etcd that was cut off by --limit
+    /// Accept a truncated backup or export, or an export of etcd that was cut off by --limit
     #[arg(long)]
     pub allow_partial: bool,
     /// Accept an empty file, or an export of etcd in which every value is empty
     #[arg(long)]
     pub allow_empty: bool,
+    /// Accept a file that may be meant differently than kvctl reads it, such as one with unknown fields or ${NAME}
+    #[arg(long)]
+    pub allow_ambiguous: bool,
     /// Add this prefix to every key
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub add_prefix: OsString,
@@ -132,6 +135,7 @@ pub(super) async fn run(session: &Session, import: &ImportArgs) -> Result<Exit, 
             }),
             allows_partial: import.allow_partial,
             allows_empty: import.allow_empty,
+            allows_ambiguous: import.allow_ambiguous,
         },
         overwrite: import.overwrite,
         dry_run: import.dry_run,

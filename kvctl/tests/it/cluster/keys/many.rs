@@ -3,6 +3,9 @@
 mod dry_run;
 mod undo;
 
+use std::io::Read;
+use std::process::Stdio;
+
 use super::{LocalTestCluster, run_with_input};
 
 #[test]
@@ -33,6 +36,11 @@ fn binary_keys_round_trip_through_import_and_export() {
     assert_eq!(local.succeeds("kv get --key-encoding percent a%20b"), "newer");
     local.succeeds("-q kv import listed --overwrite");
     assert_eq!(local.succeeds("kv get --key-encoding percent a%20b"), "");
+    for format in ["json", "jsonl"] {
+        let printed = local.succeeds(&format!("kv get --key-encoding percent a%20b -o {format}"));
+        std::fs::write(local.path("one"), printed).expect("written");
+        local.succeeds("-q kv import one --overwrite");
+    }
 
     std::fs::write(local.path("wrong"), "{\"key\":\"new\",\"value\":\"\"}\nnonsense\n\n{\"key\":\"x\"}\n")
         .expect("written");
@@ -42,13 +50,40 @@ fn binary_keys_round_trip_through_import_and_export() {
 }
 
 #[test]
+#[ignore = "deep: resume"]
+fn export_that_loses_its_quorum_is_refused_as_partial() {
+    let local = LocalTestCluster::started();
+    let rows: String = (0..4_000).map(|number| format!("shop/{number},{number:0200}\n")).collect();
+    std::fs::write(local.path("keys.csv"), rows).expect("written");
+    local.succeeds("-q kv import keys.csv --overwrite");
+
+    // A page is larger than the pipe, so the export waits in its first one.
+    let mut export = local.command("kv export").stdout(Stdio::piped()).spawn().expect("kvctl");
+    let (mut pipe, mut output) = (export.stdout.take().expect("a pipe"), vec![0]);
+    pipe.read_exact(&mut output).expect("it has begun");
+    local.kill(local.pids().values().skip(1));
+    pipe.read_to_end(&mut output).expect("read");
+    assert!(!export.wait().expect("it has ended").success());
+
+    local.succeeds("-q cluster up");
+    std::fs::write(local.path("part.jsonl"), &output).expect("written");
+    let import = "kv import part.jsonl --add-prefix copy/";
+    assert!(local.exits(13, import).contains("--allow-partial"));
+    assert_eq!(local.succeeds("kv count copy/").trim(), "0");
+
+    local.succeeds(&format!("{import} --allow-partial"));
+    let whole_lines = String::from_utf8_lossy(&output).matches('\n').count();
+    assert_eq!(local.succeeds("kv count copy/").trim(), whole_lines.to_string());
+}
+
+#[test]
 fn prefix_delete_shows_count_and_needs_confirmation() {
     let local = LocalTestCluster::started();
     let lines: String = (0..250).map(|number| format!("{{\"key\":\"old/{number}\",\"value\":\"\"}}\n")).collect();
     assert!(run_with_input(&local, "kv import -", lines.as_bytes()).status.success());
     local.succeeds("-q kv put older stays");
     assert!(local.succeeds("kv delete --prefix old/ --dry-run").contains("250: keys with the prefix old/"));
-    assert!(local.exits(13, "kv delete --prefix old/").contains("This deletes 250"));
+    assert!(local.exits(13, "kv delete --prefix old/").contains("This deletes 250 keys with the prefix old/."));
     assert_eq!(local.succeeds("kv list").lines().count(), 251);
     let deleted = local.json(0, "kv delete --prefix old/ --yes");
     assert_eq!(deleted, serde_json::json!({"prefix": "old/", "deleted": 250}));

@@ -1,6 +1,6 @@
 //! Keeps the earlier versions of a Terraform state, each under a key of its own.
 //!
-//! A run is one Terraform command, from lock to unlock. Before a run first replaces a state, and before a delete, the
+//! A run is one Terraform command, usually from lock to unlock. Before a run first replaces a state, and before a delete, the
 //! old state is saved under the next free number. So a state is durable in the history before it is gone.
 //!
 //! Terraform loses track of resources if it cannot write its state, so saving tolerates failures: it skips a number

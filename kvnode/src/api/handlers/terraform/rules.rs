@@ -14,6 +14,8 @@ use crate::api::problem::{ApiError, LOCK_NOT_HELD, STALE_STATE};
 const MAX_RELEASED_LOCK_IDS: usize = 4;
 /// How many ended runs are remembered, so that a late lock request cannot lock the state again.
 const MAX_ENDED_RUNS: usize = 64;
+/// After this long without a write, a write without a lock belongs to a new run.
+const MAX_RUN_PAUSE_MICROS: u64 = 60_000_000;
 /// Characters of the writer's name that are kept, so that the header fits its reserved space.
 const MAX_WHO_CHARS: usize = 128;
 
@@ -58,6 +60,7 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
         (TerraformChange::Lock(lock), None) => {
             stored.header.lock = Some(lock.clone());
             stored.header.runs.has_saved_version = false;
+            stored.header.runs.unlocked_serial = None;
         }
         (TerraformChange::Lock(lock), Some(held)) if lock.id == held.id => return Ok(TerraformDecision::Done),
         (TerraformChange::Unlock(_) | TerraformChange::ForceUnlock, None) => return Ok(TerraformDecision::Done),
@@ -83,6 +86,15 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
             stored.header.lock = Some(Lock { serial: state.serial.or(held.serial), ..held });
             stored.compressed = Some(state.compressed.clone());
         }
+        // Terraform locks only with `lock_address`. By now it has created resources, which a refusal would lose.
+        (TerraformChange::Write { id: None, state }, None) => {
+            if stored.compressed.as_ref() == Some(&state.compressed) {
+                return Ok(TerraformDecision::Done);
+            }
+            stored.header.written = Some(state.written.clone());
+            stored.header.runs.unlocked_serial = state.serial;
+            stored.compressed = Some(state.compressed.clone());
+        }
         // Terraform's own DELETE has no lock id.
         (TerraformChange::Delete { id: None }, None) => return Ok(TerraformDecision::Remove),
         (TerraformChange::Delete { id: Some(id) }, Some(held)) if *id == held.id => {
@@ -90,8 +102,8 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
             stored.header.written = None;
             stored.compressed = None;
         }
-        (TerraformChange::Write { id, .. } | TerraformChange::Delete { id }, held) => {
-            return Err(lock_not_held_error(id.is_some(), held));
+        (TerraformChange::Write { .. } | TerraformChange::Delete { .. }, held) => {
+            return Err(lock_not_held_error(held));
         }
     }
 
@@ -101,11 +113,23 @@ pub(super) fn decide(mut stored: StoredState, change: &TerraformChange) -> Resul
 /// Whether the stored state must be saved before `next` replaces it. A long apply writes its progress every 20 s, so
 /// only one version is saved for the writes of a run.
 pub(super) fn needs_version(stored: &StoredState, next: Option<&StoredState>) -> bool {
-    match (&stored.compressed, next.and_then(|next| next.compressed.as_ref())) {
-        (None, _) => false,
-        (Some(_), None) => true,
-        (Some(old), Some(new)) => old != new && !stored.header.runs.has_saved_version,
+    let Some(next) = next.filter(|next| next.compressed.is_some()) else { return stored.compressed.is_some() };
+    if stored.compressed.is_none() || stored.compressed == next.compressed {
+        return false;
     }
+    if next.header.lock.is_some() {
+        !stored.header.runs.has_saved_version
+    } else {
+        !continues_unlocked_run(&stored.header, &next.header)
+    }
+}
+
+/// Without a lock, a run is recognised by its rising serials. Two runs that began with one state write the same ones.
+fn continues_unlocked_run(earlier: &Header, later: &Header) -> bool {
+    let serials = earlier.runs.unlocked_serial.zip(later.runs.unlocked_serial);
+    let writes = earlier.written.as_ref().zip(later.written.as_ref());
+    serials.is_some_and(|(earlier, later)| earlier < later)
+        && writes.is_some_and(|(earlier, later)| earlier.at_micros.abs_diff(later.at_micros) <= MAX_RUN_PAUSE_MICROS)
 }
 
 /// Refuses a state that is older than the last one written under this lock. An attempt that was stuck in a paused node
@@ -145,14 +169,10 @@ fn has_ended(header: &Header, lock: &Lock) -> bool {
     fingerprint(lock).is_some_and(|fingerprint| header.runs.ended.contains(&fingerprint))
 }
 
-fn lock_not_held_error(request_has_lock_id: bool, held: Option<Lock>) -> ApiError {
-    let (detail, hint) = match (held, request_has_lock_id) {
-        (Some(held), _) => (format!("the state is locked by {}", held.id), "wait for that run to finish"),
-        (None, true) => ("the lock was released or force-unlocked".to_owned(), "lock the state again"),
-        (None, false) => (
-            "the request has no lock id, and only the holder of the lock may write the state".to_owned(),
-            "set lock_address and unlock_address to the state's address, and do not use -lock=false",
-        ),
+fn lock_not_held_error(held: Option<Lock>) -> ApiError {
+    let (detail, hint) = match held {
+        Some(held) => (format!("the state is locked by {}", held.id), "wait for that run to finish"),
+        None => ("the lock was released or force-unlocked".to_owned(), "lock the state again"),
     };
     ApiError::new(LOCK_NOT_HELD, detail).with_hint(hint)
 }
@@ -166,6 +186,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn unlocked_write_saves_a_version_unless_it_continues_a_run() {
+        let written = |serial: Option<u64>, seconds: u64| StoredState {
+            header: Header {
+                written: Some(WriteInfo { at_micros: seconds * 1_000_000, who: None, limit_bytes: 0 }),
+                runs: RunHistory { unlocked_serial: serial, has_saved_version: true, ..RunHistory::default() },
+                ..Header::default()
+            },
+            compressed: Some(seconds.to_string().into()),
+        };
+        for earlier in [None, Some(5)] {
+            for later in [None, Some(4), Some(5), Some(6)] {
+                for seconds in [1, 60, 61] {
+                    let continues = earlier.is_some() && later == Some(6) && seconds <= 60;
+                    let is_saved = needs_version(&written(earlier, 0), Some(&written(later, seconds)));
+                    assert_eq!(is_saved, !continues, "{earlier:?} {later:?} {seconds}");
+                }
+            }
+        }
+    }
+
+    #[test]
     fn the_largest_header_fits_its_reserved_space() {
         let id = "\"".repeat(MAX_ID_BYTES);
         let who = Some("\u{1}".repeat(MAX_WHO_CHARS));
@@ -177,6 +218,7 @@ mod tests {
                 newest_version: Some(u64::MAX),
                 has_saved_version: false,
                 ended: vec![u64::MAX; MAX_ENDED_RUNS],
+                unlocked_serial: Some(u64::MAX),
             },
         };
         let bytes = StoredState { header, compressed: None }.to_value().len();

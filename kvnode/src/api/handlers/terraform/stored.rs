@@ -90,7 +90,12 @@ mod tests {
         let golden = [&b"\x1f\x8b\x08\x10\0\0\0\0\0\xff"[..], comment, b"\0\x03\0\0\0\0\0\0\0\0\0"].concat();
         assert_eq!(stored.to_value(), golden);
         assert_eq!(StoredState::parse(&golden.into()).expect("a state"), stored);
-        let runs = terraform::RunHistory { newest_version: Some(7), has_saved_version: true, ended: vec![9] };
+        let runs = terraform::RunHistory {
+            newest_version: Some(7),
+            has_saved_version: true,
+            ended: vec![9],
+            unlocked_serial: None,
+        };
         let pinned = r#"{"newest_version":7,"has_saved_version":true,"ended":[9]}"#;
         assert_eq!(serde_json::to_string(&runs).expect("JSON"), pinned);
     }

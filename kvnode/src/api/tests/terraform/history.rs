@@ -61,6 +61,23 @@ async fn twenty_versions_are_kept_across_deletes() {
 }
 
 #[tokio::test]
+async fn writes_without_a_lock_keep_the_state_from_before_each_run() {
+    let api = api(&node(), Limits::default());
+    let write = async |serials: &[u32]| {
+        for serial in serials {
+            assert_statuses(&api, &[("POST", "", &state(*serial), 200)]).await;
+        }
+        Vec::from_iter(saved_versions(&api).await.into_iter().map(|(_, serial)| serial))
+    };
+    assert_eq!(write(&[1, 2, 2, 3]).await, [0; 0]);
+    // Another run has begun with an earlier state.
+    assert_eq!(write(&[2, 3, 4]).await, [3]);
+    run(&api, 5..=6).await;
+    assert_eq!(write(&[6, 7, 8]).await, [3, 4, 6]);
+    assert_eq!(read(&api).await, state(8));
+}
+
+#[tokio::test]
 async fn the_state_from_before_each_of_twenty_long_runs_is_kept() {
     let api = api_with_writes(&node(), 1).await;
     for first in (1..=21).map(|number| number * 100) {

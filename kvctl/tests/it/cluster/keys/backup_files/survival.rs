@@ -37,6 +37,45 @@ fn a_recreated_cluster_leaves_the_backups_of_its_predecessor() {
 }
 
 #[test]
+fn restore_does_not_pick_the_backup_from_after_a_loss_or_of_another_cluster() {
+    let local = LocalTestCluster::started();
+    let fill = |prefix: &str, keys: usize| {
+        let rows: String = (0..keys).map(|number| format!("{prefix}{number},v\n")).collect();
+        fs::write(local.path("keys.csv"), rows).expect("written");
+        local.succeeds("-q kv import keys.csv");
+    };
+    fill("shop/", 20);
+    let whole = back_up(&local, "whole/");
+    fill("users/", 100);
+    let part = back_up(&local, "part/");
+    local.succeeds("-q kv delete --prefix shop/ --yes");
+    fill("shop/new", 1);
+    // The backup before the newest one shows no drop either.
+    let [_, after_part] = [(); 2].map(|()| back_up(&local, "part/"));
+    local.succeeds("-q kv delete --prefix users/ --yes");
+    let after_whole = back_up(&local, "whole/");
+
+    for (arguments, files) in [("whole", [&whole, &after_whole]), ("part --prefix shop/", [&part, &after_part])] {
+        let refused = local.exits(13, &format!("restore {arguments}"));
+        assert!(files.iter().all(|file| refused.contains(*file)), "{refused}");
+        local.succeeds(&format!("-q restore {} --prefix shop/", files[1]));
+        assert_eq!(local.succeeds("kv count").trim(), "1");
+    }
+    local.succeeds("-q restore part --prefix users/");
+
+    local.succeeds("-q cluster down --delete-data --yes");
+    local.succeeds(&local.first_up().replacen("cluster up", "cluster up other", 1));
+    local.succeeds("-q restore part");
+    local.succeeds("-q kv delete users/1");
+    assert!(local.exits(13, "restore part").contains("--cluster local"));
+    local.exits(1, "kv get users/1");
+    for arguments in ["part --cluster local", "part --yes", &after_part] {
+        local.succeeds(&format!("-q restore {arguments}"));
+    }
+    local.succeeds("-q cluster down --delete-data --yes");
+}
+
+#[test]
 fn behind_a_load_balancer_only_backups_with_a_cluster_id_are_replaced() {
     let local = LocalTestCluster::started();
     local.succeeds("-q kv put key value");
@@ -97,7 +136,7 @@ fn the_backup_before_a_mass_delete_survives_also_if_encrypted_or_uncounted() {
         assert!(local.exits(0, &format!("backup {job}")).contains(reason), "{job}");
         assert!(local.path(file).exists() && !local.path(&surplus).exists(), "{job}");
     }
-    assert!(local.exits(0, "-q restore new -i private").contains(&format!("warning: {}", good[0])));
+    assert!(local.exits(13, "-q restore new -i private").contains(&format!("such as {}", good[0])));
     local.succeeds(&format!("-q restore named/{}", file_names(&local, "named")[1]));
     assert_eq!(local.succeeds("kv get precious"), "data");
 
