@@ -123,8 +123,7 @@ impl<'a> PendingChange<'a> {
     pub(crate) fn to_plan(&self, is_short: bool) -> Result<ClusterPlan, CommandError> {
         let Self { target, connected, resources: ObservedPlan { observed, plan: steps, .. }, .. } = self;
         let mut plan = ClusterPlan::new(target.name.as_str(), self.basis()?);
-        let introduction = overview::render_introduction(&target.network, &connected.caller.account, observed);
-        plan.listing.lines.extend(introduction.lines().map(str::to_owned));
+        plan.listing.lines.push(overview::render_introduction(&target.network, &connected.caller.account, observed));
 
         self.nodes.add_to(&mut plan, observed, steps, self.image.as_deref());
         self.failed_boots.add_to(&mut plan);

@@ -240,7 +240,7 @@ impl<'a, E: Engine> UpRun<'a, E> {
         )?;
 
         self.require_serving(&self.await_nodes(&pending.boots).await?)?;
-        // A node whose settings could not be read may answer by now.
+        // The plan has called the settings of a silent node unknown, and it may answer by now.
         let has_rolled = !pending.settings.unread.is_empty() && Box::pin(finish_settings(&self.rollout)).await?;
         let summary = self.summarize(&pending.boots, endpoint, *is_prepared || has_rolled).await?;
         Ok(self.engine.report(&summary, None, &pending.resources.plan))

@@ -45,7 +45,7 @@ struct EndEvent {
     exit_code: u8,
 }
 
-/// Runs a command, and ends the stream of `-o jsonl` with its exit code, so that a reader can tell a failure from a kill.
+/// Runs a command, and ends the stream of `-o jsonl` with its exit code, so that a reader can distinguish a failure from a kill.
 pub(crate) async fn with_end_event(
     session: &Session,
     command: impl Future<Output = Result<Exit, CommandError>>,

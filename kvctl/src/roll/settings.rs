@@ -36,6 +36,9 @@ pub(crate) struct SettingsPlan {
     pub(crate) restart: Vec<NodeName>,
     /// The reason for each node whose settings could not be read.
     pub(crate) unread: BTreeMap<NodeName, String>,
+    /// Whether this identity may not ask any node, so that the plan rests on kvctl's record of the settings.
+    #[serde(skip)]
+    pub(crate) is_denied: bool,
 }
 
 /// One setting's change from one value. `None` stands for kvnode's default.

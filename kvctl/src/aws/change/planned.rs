@@ -20,9 +20,7 @@ pub(crate) fn volume_change(action: Action, node: &str) -> Change {
 impl NodeChange<'_> {
     /// `steps` lead to the desired resources, and `image` is what they would launch.
     pub(crate) fn add_to(&self, plan: &mut ClusterPlan, observed: &ObservedCluster, steps: &Plan, image: Option<&str>) {
-        plan.listing
-            .lines
-            .extend(self.preview().iter().flat_map(|it| Vec::from_iter(it.to_string().lines().map(str::to_owned))));
+        plan.listing.lines.extend(self.preview().iter().map(ToString::to_string));
         self.add_launches(plan, observed, steps, image);
         self.transition.leaving.iter().for_each(|node| plan.add_retirement(node.as_str()));
 
@@ -38,8 +36,7 @@ impl NodeChange<'_> {
             // A node that is launched anyway has its change already.
             let rejoining =
                 ring.add.iter().filter(|node| !self.transition.absent.iter().any(|it| it.as_str() == *node));
-            let join = |node: &String| Change::new(Subject::Node, Action::Start, node).with_detail("it joins the ring");
-            plan.changes.extend(rejoining.map(join));
+            plan.changes.extend(rejoining.map(|node| Change::of_join(node)));
             ring.add_obstacles_to(plan);
         }
         if Unfinished::load(&self.target.dir).has_node_change() || (self.is_pending() && !plan.has(Subject::Node)) {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use infra::provider::FailureClass;
 use infra::provider::aws::{AwsClients, ScriptError, SsmScript};
 use infra::topology::NodeName;
 use infra::user_data::boot::BootState;
@@ -43,6 +44,12 @@ pub(super) enum AgentError {
     /// The script's output cannot be parsed.
     #[error(transparent)]
     Unreadable(#[from] ScriptOutputError),
+}
+
+impl AgentError {
+    pub(super) fn is_denied(&self) -> bool {
+        matches!(self, Self::Script(ScriptError::Cloud(failure)) if failure.class == FailureClass::Denied)
+    }
 }
 
 /// Returns a unique id under which the instance stores chunked output. One kvctl process never starts two commands on

@@ -271,6 +271,19 @@ impl AwsRollDriver {
         self.agents().restart(node, script).await.map_err(|error| ActionError::because(node.as_str(), &error))
     }
 
+    /// Returns the nodes' settings, and whether this identity may not run commands on the instances. Only a restart writes
+    /// an instance's settings, so its file shows what the node runs with.
+    pub(crate) async fn read_settings(&self) -> (ObservedSettings, bool) {
+        let script = remote_command::settings_script(self.cluster.network.region());
+        let texts = self.agents().read_text(self.instances.keys(), &script).await;
+        let is_denied = texts.values().any(|text| text.as_ref().is_err_and(AgentError::is_denied));
+
+        let parse = |text: Result<String, AgentError>| {
+            node_settings::parse(&text.map_err(|error| error.to_string())?).map(Into::into)
+        };
+        (texts.into_iter().map(|(node, text)| (node, parse(text))).collect(), is_denied)
+    }
+
     /// Has the canary's own binary check the new settings, which come from `file`.
     async fn check_settings(&self, canary: &NodeName, file: &Path) -> ChangeCheck {
         let script = remote_command::check_settings_script(self.cluster.network.region(), &self.change);
@@ -457,16 +470,7 @@ impl RollDriver for AwsRollDriver {
         }
     }
 
-    /// Only a restart writes an instance's settings, so its file shows what the node runs with.
     async fn settings(&self) -> ObservedSettings {
-        if self.ignores_config {
-            return ObservedSettings::new();
-        }
-        let script = remote_command::settings_script(self.cluster.network.region());
-        let texts = self.agents().read_text(self.instances.keys(), &script).await;
-        let parse = |text: Result<String, AgentError>| {
-            node_settings::parse(&text.map_err(|error| error.to_string())?).map(Into::into)
-        };
-        texts.into_iter().map(|(node, text)| (node, parse(text))).collect()
+        if self.ignores_config { ObservedSettings::new() } else { self.read_settings().await.0 }
     }
 }

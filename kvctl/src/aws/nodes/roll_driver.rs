@@ -14,7 +14,6 @@ use crate::aws::control::roll::{AwsRollDriver, AwsRollTarget};
 use crate::aws::target::{MAX_SETTINGS_BYTES, saved_spec_file};
 use crate::error::CommandError;
 use crate::roll::change::RollChange;
-use crate::roll::driver::RollDriver;
 use crate::roll::settings::SettingsPlan;
 use crate::session::Session;
 use crate::user_file;
@@ -57,13 +56,14 @@ pub(crate) async fn preview_settings(
     }
 
     let recorded = daemon_record::recorded_settings(target)?.values;
-    let mut settings = find_instances(session, target, &RollChange::default()).await?.settings().await;
+    let (mut settings, is_denied) =
+        find_instances(session, target, &RollChange::default()).await?.read_settings().await;
     for (node, instance) in instances::instance_ids(observed, &target.network) {
         if instance.is_none() {
             settings.insert(node, Ok(recorded.clone().into()));
         }
     }
-    Ok(SettingsPlan::between(&settings, declared, Some(&recorded)))
+    Ok(SettingsPlan { is_denied, ..SettingsPlan::between(&settings, declared, Some(&recorded)) })
 }
 
 fn read_settings(path: &Path) -> Result<Vec<u8>, CommandError> {

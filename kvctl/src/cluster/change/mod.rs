@@ -126,7 +126,7 @@ async fn apply(
     }
     let token_report = Box::pin(tokens.apply(session, target, review, outcome.exit)).await?;
     if review.is_applying_saved_plan() && outcome.exit != Exit::Partial {
-        // From now on, running the plan again must not undo what anybody changes later.
+        // A new revision makes the finished plan outdated, so that running it again cannot undo a later change.
         ClusterHandle::find(session, target)?.record_revision(session, &revision::generate()).await?;
     }
 

@@ -65,7 +65,7 @@ impl PlannedTokens {
             (false, false) => None,
         };
         match recorded {
-            Some(Ok(listing)) => add_differences(plan, &declared.compare_with_listing(&listing)?),
+            Some(Ok(listing)) => add_differences(plan, &declared.compare_with(&listing)?),
             Some(Err(why)) => plan.add_unknown(Subject::Token, why),
             None => return Box::pin(Self::compare_with_nodes(plan, session, target, declared, options)).await,
         }
@@ -83,7 +83,7 @@ impl PlannedTokens {
         options: &UpOptions,
     ) -> Result<Self, CommandError> {
         let store = TokenStore::open_for_change(session, target).await?;
-        let differences = declared.compare_with(&store)?;
+        let differences = declared.compare_with(&store.listing)?;
         let other_changes = plan.changes.len();
         add_differences(plan, &differences);
 
@@ -127,7 +127,7 @@ impl PlannedTokens {
         let mut store = Box::pin(TokenStore::open_for_change(&session.without_overrides(), target)).await?;
         store.is_new = is_new && exit == Exit::Ok;
 
-        let differences = declared.compare_with(&store)?;
+        let differences = declared.compare_with(&store.listing)?;
         let changes: Vec<Change> = differences.iter().filter_map(to_change).collect();
         if let Err(unreviewed) = review.require_permitted(&changes) {
             Box::pin(apply_reviewed_part(session, &store, &declared, &differences, review)).await?;

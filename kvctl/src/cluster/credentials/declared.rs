@@ -48,13 +48,9 @@ impl DeclaredTokens {
         })
     }
 
-    pub(crate) fn compare_with_listing(&self, listing: &TokenListDocument) -> Result<TokenDifferences, CommandError> {
+    pub(crate) fn compare_with(&self, listing: &TokenListDocument) -> Result<TokenDifferences, CommandError> {
         let decision = token_store::decide(listing, &self.0).map_err(token_store::refusal_error)?;
         Ok(TokenDifferences::new(listing, &decision.effects))
-    }
-
-    pub(crate) fn compare_with(&self, store: &TokenStore) -> Result<TokenDifferences, CommandError> {
-        self.compare_with_listing(&store.listing)
     }
 
     /// Whether the file would become the owner of tokens that have none yet. That must not stop an upgrade.
@@ -68,7 +64,7 @@ impl DeclaredTokens {
     /// # Errors
     /// The change is refused, or has not reached a quorum.
     pub(crate) async fn apply(&self, session: &Session, store: &TokenStore) -> Result<TokenDifferences, CommandError> {
-        let differences = self.compare_with(store)?;
+        let differences = self.compare_with(&store.listing)?;
         if !differences.has_changes() {
             if !self.can_take_over(session, store).await || store.change(session, &self.0).await.is_err() {
                 store.save_copy(session, &store.listing.registry).await;

@@ -149,6 +149,10 @@ impl Change {
         Self { detail: detail.into(), ..self }
     }
 
+    pub(crate) fn of_join(node: &str) -> Self {
+        Self::new(Subject::Node, Action::Start, node).with_detail("it joins the ring")
+    }
+
     pub(crate) fn of_restart(node: &NodeName, reason: &str) -> Self {
         Self::new(Subject::Node, Action::Restart, node.as_str()).with_risk(Risk::Disruptive).with_detail(reason)
     }
@@ -166,11 +170,25 @@ impl Change {
 
     /// Whether the `reviewed` changes permit this one. `is_resuming` means that `up` has already begun to apply them.
     pub(crate) fn is_within(&self, reviewed: &[Self], is_resuming: bool) -> bool {
-        if self.action == Action::Wait || (is_resuming && self.action == Action::Finish) {
+        if self.action == Action::Wait || (is_resuming && reviewed.iter().any(|other| other.may_leave(self))) {
             return true;
         }
         let is_same_thing = |other: &Self| other.subject == self.subject && other.name == self.name;
         reviewed.iter().any(|other| is_same_thing(other) && other.permits(self, is_resuming))
+    }
+
+    /// Whether `change` may be the unfinished work that an interruption of this one leaves.
+    fn may_leave(&self, change: &Self) -> bool {
+        use Subject::{Certificate, Data, Node, Release, Resource, Secrets, Specification, Token};
+
+        match (self.subject, change.subject) {
+            _ if change.action != Action::Finish => false,
+            // A new role gets its last policy once the new VPC has an id.
+            (Resource, Resource) => matches!(self.action, Action::Create | Action::Replace),
+            (Release, Resource) | (Data, Node) | (Token | Certificate | Node | Data, Secrets) => true,
+            (_, Specification) => true,
+            (reviewed, unfinished) => reviewed == unfinished,
+        }
     }
 
     fn permits(&self, change: &Self, is_resuming: bool) -> bool {

@@ -213,9 +213,16 @@ impl ClusterPlan {
         self.listing.lines.extend(settings.lines());
         self.changes.extend(Change::of_settings(settings));
         self.add_restarts(&settings.restart, SETTINGS_RESTART, replicas);
-        if !settings.unread.is_empty() {
-            let nodes = format_nodes(&Vec::from_iter(settings.unread.keys().cloned()));
-            self.notes.push(format!("the settings of {nodes} could not be read from the nodes"));
+
+        // `up` restarts a silent node too, if it answers by then and has other settings.
+        let silent = Vec::from_iter(settings.unread.keys().filter(|node| !settings.restart.contains(node)).cloned());
+        if settings.is_denied {
+            self.add_note(
+                "the settings were compared with the cluster's state, because this role may not ask the nodes",
+            );
+        } else if !silent.is_empty() {
+            let why = format!("no answer from {}", format_nodes(&silent));
+            self.unknown.push(Unknown { subject: Subject::Setting, why });
         }
     }
 

@@ -51,6 +51,24 @@ fn reviewed_change_permits_no_other_thing_value_or_greater_loss() {
 }
 
 #[test]
+fn resumed_plan_finishes_only_what_it_can_have_begun() {
+    let finish = |subject| Change::new(subject, Action::Finish, "unfinished work");
+    let permitted = |subject, action| {
+        let reviewed = [Change::new(subject, action, "thing")];
+        let unfinished = [Subject::Resource, Subject::Node, Subject::Data, Subject::Setting, Subject::Secrets];
+        assert!(unfinished.iter().all(|subject| !finish(*subject).is_within(&reviewed, false)));
+        Vec::from_iter(unfinished.into_iter().filter(|subject| finish(*subject).is_within(&reviewed, true)))
+    };
+
+    assert_eq!(permitted(Subject::Protection, Action::Update), []);
+    assert_eq!(permitted(Subject::Resource, Action::Update), []);
+    assert_eq!(permitted(Subject::Resource, Action::Create), [Subject::Resource]);
+    assert_eq!(permitted(Subject::Token, Action::Update), [Subject::Secrets]);
+    assert_eq!(permitted(Subject::Setting, Action::Update), [Subject::Setting]);
+    assert_eq!(permitted(Subject::Node, Action::Replace), [Subject::Node, Subject::Secrets]);
+}
+
+#[test]
 fn specifications_differ_in_their_keys_but_not_in_paths_of_this_machine() {
     let before = "profile: ann\nprometheus: /ann/bin\nzones: [{name: a, nodes: 1}]\ncidrs: [a]\nold: 1";
     let after =

@@ -283,6 +283,23 @@ fn sample_of_keys_follows_the_rule() {
 
 #[test]
 #[ignore = "deep: plans"]
+fn settings_of_a_silent_node_are_unknown() {
+    let Some(cluster) = AwsCluster::<false>::start("provider: aws\nnode_settings: {hint-age: 2h}") else { return };
+    let (bed, plan) = (cluster.bed(), "cluster plan -f cluster.yaml -o json");
+    cluster.run(plan).exits(0);
+
+    bed.client().configure(&json!({ "silent_agents": [bed.inventory().id("kvstore-dev-node-c1")] }));
+    let document: Value = serde_json::from_str(&cluster.run(plan).exits(11).stdout).expect("a document");
+    assert_eq!(document["unknown"], json!([{"subject": "setting", "why": "no answer from c1"}]));
+
+    // A pull request's role may never ask the nodes, which must not fail all its plans.
+    bed.enforce_policy_parts("read-only", "-f cluster.yaml");
+    let run = cluster.run(plan);
+    assert!(run.exits(0).stdout.contains("the settings were compared with the cluster's state"), "{run}");
+}
+
+#[test]
+#[ignore = "deep: plans"]
 fn combined_keys_follow_the_rule() {
     check_pairs::<AwsCluster<false>>(|cases| cases[0].kind != CaseKind::Alone);
 }
@@ -297,7 +314,7 @@ fn changes_of_the_layout_follow_the_rule() {
 #[ignore = "deep: plans"]
 fn terraform_follows_the_rule() {
     let is_sampled = |case: &&KeyCase| {
-        ["tokens:", "client_cidrs:", "flow_log_days:", "certificate_days:"]
+        ["tokens:", "client_cidrs:", "flow_log_days:", "certificate_days:", "{backups: hourly"]
             .iter()
             .any(|key| case.after.starts_with(key))
     };

@@ -315,7 +315,7 @@ async fn apply(session: &Session, target: &Target, args: &TokenApplyArgs) -> Res
 
     let declared = DeclaredTokens::new(session, tokens, args.prune_tokens);
     let store = tokens::open(session, target).await?;
-    let differences = declared.compare_with(&store)?;
+    let differences = declared.compare_with(&store.listing)?;
     let cluster = target.describe();
     session.ui.note(format!("cluster: {cluster}"));
 

@@ -1,117 +1,26 @@
-//! Changes the ring when `cluster up` adds or removes nodes, for every provider.
+//! Predicts the ring change of `cluster up`: the nodes that join and leave, the data that moves, and what prevents it.
 //!
-//! New nodes run before they join. A leaving node is drained first, and stopped only when every remaining node has a
-//! ring without it. The provider starts and stops the nodes. Each step follows from the recorded layout and the nodes'
-//! reports, so an interrupted run can resume.
+//! It only reads the nodes' reports. `resizer` makes the change.
 
 use std::fmt;
-use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
-use infra::topology::{NodeName, Topology, TopologyNode, ZoneName};
-use kvclient::Client;
-use kvnode_api::types::{
-    HealthDocument, NodeDocument, PartitionsDocument, RingChangeRequest, RingChangeResponse, RingDocument,
-};
-use kvnode_runtime::clock;
+use infra::topology::{NodeName, ZoneName};
+use kvnode_api::types::{HealthDocument, NodeDocument, PartitionsDocument, RingChangeResponse, RingDocument};
 use serde::Serialize;
 
-use super::change::{RingChangeMonitor, describe_change};
-use super::receivers::{self, ReceiverObstacle};
+use super::desired::{DesiredRing, fetch_health, fetch_newest_ring};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
-use crate::lifecycle::health;
 use crate::lifecycle::plan::{Action, Change, ClusterPlan, Consent, HazardKind, Subject};
-use crate::nodes::clients::NodeClients;
+use crate::lifecycle::ring::change::describe_change;
+use crate::lifecycle::ring::receivers::{self, ReceiverObstacle};
 use crate::nodes::forecast::{ForecastOptions, predict_ring_change};
 use crate::roll::releases;
 use crate::session::Session;
-use crate::state::ClusterDir;
-use crate::ui::progress::{ProgressDisplay, ProgressTask};
 use crate::ui::table::{format_age, format_bytes};
 
-/// Timeout of one request. It is long because a majority of the voters must decide a ring change.
-pub(crate) const RING_CHANGE_TIMEOUT: Duration = Duration::from_secs(35);
 /// The assumed rate at which a serving node receives data, in bytes per second. It is well below disk speed.
 const ASSUMED_TRANSFER_RATE: u64 = 10 * 1024 * 1024;
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Timeout for the remaining nodes to learn that a node has left the ring.
-const EPOCH_ADOPTION_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a node that has just been started may take to connect to the others.
-const PEER_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a removed node may take to deliver its hints. Each hinted write already has a quorum without it.
-const HINT_DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The desired membership of the ring, and how to reach the current nodes.
-pub(crate) struct DesiredRing<'a> {
-    /// The nodes that can be queried, including leaving ones.
-    pub(crate) access: NodeAccess<'a>,
-    /// The nodes after the change.
-    pub(crate) desired: Vec<(NodeName, ZoneName)>,
-    /// Whether the new ring may be unable to survive the loss of a zone.
-    pub(crate) accept_zone_outage: bool,
-    /// Whether data may move to a node that is down or too small.
-    pub(crate) accept_risk: bool,
-    /// The leaving nodes, in the order of their removal. Some may be unreachable.
-    pub(crate) leaving: Vec<NodeName>,
-}
-
-/// How nodes are reached.
-pub(crate) enum NodeAccess<'a> {
-    /// Nodes are reached at their own addresses, with the credentials from the cluster's directory.
-    Direct(&'a ClusterDir, &'a Topology),
-    /// Nodes are reached through tunnels that the provider has opened.
-    #[cfg(feature = "aws")]
-    Tunnelled(&'a NodeClients),
-}
-
-impl<'a> DesiredRing<'a> {
-    /// Builds the desired membership for nodes that are reachable at their own addresses. `queryable` has the nodes
-    /// that can be asked for the ring, including leaving ones.
-    pub(crate) fn direct(
-        dir: &'a ClusterDir,
-        queryable: &'a Topology,
-        desired: &Topology,
-        leaving: &[TopologyNode],
-    ) -> Self {
-        Self {
-            access: NodeAccess::Direct(dir, queryable),
-            desired: node_zones(desired),
-            accept_zone_outage: desired.draft().accept_zone_outage,
-            accept_risk: false,
-            leaving: leaving.iter().map(|node| node.name.clone()).collect(),
-        }
-    }
-
-    /// Applies the operator's `--accept-risk`.
-    pub(crate) fn with_accepted_risk(self, session: &Session) -> Self {
-        Self { accept_risk: session.accepts_risk, ..self }
-    }
-
-    /// Returns a client per node, for queries that a node answers by itself.
-    fn query_clients(&self) -> Result<NodeClients, CommandError> {
-        self.clients(None)
-    }
-
-    /// Returns a client per node. The default timeout suits only requests that a node answers without its peers.
-    /// Tunnelled clients already exist, and keep their own timeout.
-    fn clients(&self, timeout: Option<Duration>) -> Result<NodeClients, CommandError> {
-        Ok(match (&self.access, timeout) {
-            (NodeAccess::Direct(dir, nodes), Some(timeout)) => NodeClients::with_timeout(dir, nodes, timeout)?,
-            (NodeAccess::Direct(dir, nodes), None) => NodeClients::new(dir, nodes)?,
-            #[cfg(feature = "aws")]
-            (NodeAccess::Tunnelled(clients), _) => NodeClients::clone(clients),
-        })
-    }
-
-    fn leaving_names(&self) -> Vec<String> {
-        self.leaving.iter().map(ToString::to_string).collect()
-    }
-}
-
-fn node_zones(topology: &Topology) -> Vec<(NodeName, ZoneName)> {
-    topology.nodes().iter().map(|node| (node.name.clone(), node.zone.clone())).collect()
-}
 
 /// The planned ring change, and the nodes to remove afterwards.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -190,7 +99,7 @@ impl ResizePlan {
 
     /// Compares the ring with `desired`. `stop` names the nodes that kvctl is about to stop. Only those are removed, so
     /// that members that kvctl does not manage stay in the ring.
-    fn between(
+    pub(super) fn between(
         desired: &[(NodeName, ZoneName)],
         stop: Vec<String>,
         ring: &RingDocument,
@@ -267,7 +176,7 @@ impl ResizePlan {
     /// Adds the nodes that join the ring and those that are deleted to `plan`. Their lines are this value's `Display`.
     pub(crate) fn add_to(&self, plan: &mut ClusterPlan) {
         for node in &self.add {
-            let join = Change::new(Subject::Node, Action::Start, node).with_detail("it joins the ring");
+            let join = Change::of_join(node);
             plan.changes
                 .retain(|other| (other.subject, other.action, &other.name) != (join.subject, join.action, node));
             plan.changes.push(join);
@@ -334,10 +243,6 @@ impl fmt::Display for ResizePlan {
     }
 }
 
-async fn fetch_health(clients: &NodeClients) -> Option<HealthDocument> {
-    Some(health::survey_nodes(clients.all().map(|(_, client)| client.clone()).collect()).await.ok()?.health)
-}
-
 /// Returns the obstacles that will remain when `up` changes the ring.
 ///
 /// A desired node that is down is no obstacle yet, because `up` starts it before the ring changes.
@@ -353,175 +258,19 @@ fn predicted_obstacles(
     receivers::find_obstacles(change, health).into_iter().filter(|obstacle| !will_be_started(obstacle)).collect()
 }
 
-/// Refuses a change that would move data to a node that is down or too small.
-///
-/// New nodes report their free space only once they run, so the receivers are checked again just before the ring
-/// changes.
-async fn refuse_unfit_receivers(change: &RingChangeResponse, clients: &NodeClients) -> Result<(), CommandError> {
-    let deadline = clock::monotonic_now() + PEER_CONNECT_TIMEOUT;
-    loop {
-        // Only a known obstacle blocks the change, so it proceeds if no node reports the cluster's health.
-        let Some(health) = fetch_health(clients).await else { return Ok(()) };
-        let obstacles = receivers::find_obstacles(change, &health);
-        if obstacles.is_empty() {
-            return Ok(());
-        }
-
-        // A node that looks down may still be connecting, but a small disk stays small.
-        let lacks_space = obstacles.iter().any(|obstacle| matches!(obstacle, ReceiverObstacle::TooSmall { .. }));
-        if lacks_space || clock::monotonic_now() >= deadline {
-            return Err(obstacles_error(&obstacles));
-        }
-        clock::sleep(POLL_INTERVAL).await;
-    }
-}
-
-fn obstacles_error(obstacles: &[ReceiverObstacle]) -> CommandError {
+pub(super) fn obstacles_error(obstacles: &[ReceiverObstacle]) -> CommandError {
     let error = CommandError::new(Exit::Refused, receivers::describe(obstacles)).hint("the ring was not changed");
     let error = obstacles.iter().map(ReceiverObstacle::remedy).fold(error, CommandError::hint);
     error.hint("then repeat the command; to move the data anyway, add --accept-risk")
 }
 
-/// Fetches the ring from the node with the highest epoch.
-async fn fetch_newest_ring(clients: &NodeClients) -> Option<(RingDocument, PartitionsDocument)> {
-    let rings =
-        join_all(clients.all().map(|(_, client)| async move { Some((client.ring().await.ok()?, client)) })).await;
-    let (ring, client) =
-        rings.into_iter().flatten().filter(|(ring, _)| ring.epoch > 0).max_by_key(|(ring, _)| ring.epoch)?;
-    Some((ring, client.partitions().await.ok()?))
-}
-
-/// Applies a ring change, then waits until the removed nodes can be stopped.
-pub(crate) struct RingResizer<'a> {
-    pub(crate) desired_ring: DesiredRing<'a>,
-    pub(crate) progress: &'a ProgressDisplay,
-    /// The deadline of the rebalance, if there is one.
-    pub(crate) deadline: Option<Instant>,
-}
-
-impl RingResizer<'_> {
-    /// Adds and removes nodes, and waits until the rebalance has finished.
-    pub(crate) async fn converge(&self) -> Result<(), CommandError> {
-        let DesiredRing { ref desired, accept_zone_outage, accept_risk, .. } = self.desired_ring;
-        let clients = self.desired_ring.clients(Some(RING_CHANGE_TIMEOUT))?;
-        loop {
-            let Some((ring, partitions)) = fetch_newest_ring(&clients).await else {
-                return Err(CommandError::new(Exit::Partial, "no node reports the ring")
-                    .hint("see: kvctl cluster status; to resume: kvctl cluster up"));
-            };
-            let client = self.live_member_client(&clients, &ring)?;
-            let monitor = RingChangeMonitor { client, progress: self.progress, deadline: self.deadline };
-
-            // A rebuild, or a change that another command started, must finish first. An aborted (`held`) change does
-            // not run until the request below resumes it.
-            let is_change_running = ring.change.as_ref().is_some_and(|change| !change.held);
-            if is_change_running {
-                monitor.await_stable(None).await?;
-                continue;
-            }
-
-            let leaving = self.desired_ring.leaving_names();
-            let ResizePlan { add, remove, under_way, change, .. } =
-                ResizePlan::between(desired, leaving, &ring, &partitions);
-            if add.is_empty() && remove.is_empty() && !under_way {
-                return Ok(());
-            }
-
-            if !accept_risk && let Some(change) = &change {
-                refuse_unfit_receivers(change, &clients).await?;
-            }
-
-            // The only risk that the nodes check is a ring that cannot survive the loss of a zone. Either option
-            // accepts it.
-            let request = RingChangeRequest {
-                add,
-                remove,
-                accept_risk: accept_risk || accept_zone_outage,
-                ..RingChangeRequest::default()
-            };
-            let begun = monitor.begin(&request).await?;
-            monitor.await_stable(Some(&begun)).await?;
-        }
-    }
-
-    /// Returns a client of a live ring member, preferring one that stays.
-    fn live_member_client<'b>(
-        &self,
-        clients: &'b NodeClients,
-        ring: &RingDocument,
-    ) -> Result<&'b Client, CommandError> {
-        use kvnode_api::types::NodeState::{Alive, Draining};
-        let alive = ring.nodes.iter().filter(|node| matches!(node.state, Alive | Draining));
-        let names = alive.filter_map(|node| node.name.parse::<NodeName>().ok());
-        let stays = |name: &NodeName| self.desired_ring.desired.iter().any(|(desired, _)| desired == name);
-        let (staying, others): (Vec<NodeName>, Vec<NodeName>) = names.partition(stays);
-        staying
-            .iter()
-            .chain(&others)
-            .find_map(|name| clients.of(name))
-            .ok_or_else(|| CommandError::failed("no node of the ring is alive"))
-    }
-
-    /// Waits until a node can be stopped: it is in no remaining node's ring, and has had time to deliver its hints.
-    pub(crate) async fn await_safe_to_stop(&self, node: &NodeName) -> Result<(), CommandError> {
-        let clients = self.desired_ring.query_clients()?;
-        self.await_removal(node, &clients).await?;
-        if let Some(client) = clients.of(node) {
-            await_hint_delivery(client, &self.progress.task(format!("hinted handoff from {node}"))).await;
-        }
-        Ok(())
-    }
-
-    /// Waits until every remaining node has adopted a ring without `leaving`.
-    async fn await_removal(&self, leaving: &NodeName, clients: &NodeClients) -> Result<(), CommandError> {
-        let deadline = clock::monotonic_now() + EPOCH_ADOPTION_TIMEOUT;
-        let task = self.progress.task(format!("{leaving} is out of the ring"));
-        loop {
-            let Some(reason) = self.removal_blocker(leaving, clients).await else { return Ok(()) };
-            if clock::monotonic_now() >= deadline {
-                task.failed(&reason);
-                return Err(CommandError::new(Exit::Partial, format!("{leaving} was not stopped: {reason}"))
-                    .hint("to resume: kvctl cluster up"));
-            }
-            task.waiting(&reason);
-            clock::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Asks the remaining nodes for their rings, and returns the first reason why `leaving` cannot be stopped yet.
-    async fn removal_blocker(&self, leaving: &NodeName, clients: &NodeClients) -> Option<String> {
-        let queryable = self.desired_ring.desired.iter().filter_map(|(name, _)| Some((name, clients.of(name)?)));
-        let rings = join_all(queryable.map(|(name, client)| async move { (name, client.ring().await) })).await;
-        rings.iter().find_map(|(name, ring)| match ring {
-            Err(_) => Some(format!("{name} does not answer")),
-            Ok(ring) if ring.epoch == 0 => Some(format!("{name} has no ring")),
-            Ok(ring) if ring.nodes.iter().any(|node| node.name == leaving.as_str()) => {
-                Some(format!("{name} still has {leaving} in its ring"))
-            }
-            Ok(_) => None,
-        })
-    }
-}
-
-/// Waits up to [`HINT_DELIVERY_TIMEOUT`] for a node to deliver its hints.
-///
-/// A timeout or an unreachable node is not an error, because each hinted write already has a quorum without this node.
-async fn await_hint_delivery(client: &Client, task: &ProgressTask) {
-    let deadline = clock::monotonic_now() + HINT_DELIVERY_TIMEOUT;
-    while clock::monotonic_now() < deadline {
-        match client.cluster().await {
-            Ok(view) if view.this_node.hints.values().any(|count| *count > 0) => task.waiting("its hinted writes"),
-            _ => return,
-        }
-        clock::sleep(POLL_INTERVAL).await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use infra::topology::LocalSpec;
+    use infra::topology::{LocalSpec, Topology};
 
     use super::*;
+    use crate::lifecycle::health;
+    use crate::lifecycle::ring::resize::desired::node_zones;
     use crate::nodes::forecast::tests::{change, ring};
 
     fn desired(nodes_per_zone: u8) -> Vec<(NodeName, ZoneName)> {
