@@ -85,7 +85,8 @@ fn s3_backup_and_restore_round_trip() {
     bed.kvctl_with("restore s3://vault/kv", vec![one_shot_fault("GET object", FaultEffect::DropAfter)], 0).exits(0);
     assert!(bed.kvctl("kv export").stdout == lines, "what came back differs");
     let archived = FaultEffect::Refuse { status: 403, code: "InvalidObjectState", message: "wrong storage class" };
-    let run = bed.kvctl_with("restore s3://vault/kv", vec![one_shot_fault("GET object", archived)], 0);
+    let archived = FaultRule { actions: "GET object", when: Trigger::Always, effect: archived };
+    let run = bed.kvctl_with("restore s3://vault/kv", vec![archived], 0);
     assert!(run.exits(1).stderr.contains("the object is archived") && !run.stderr.contains("allow s3:"), "{run}");
     check_retention_counts_multipart_keys(&bed);
     allow_actions(&bed, &["s3:*"]);

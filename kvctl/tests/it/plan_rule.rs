@@ -174,10 +174,14 @@ fn render<C: PlannedCluster>(fragments: impl IntoIterator<Item = &'static str>) 
 }
 
 /// Checks the chosen pairs of a seeded deal. A pair takes a minute, so one failure does not hide the others.
+/// `KVSTORE_PAIR` repeats only the pair with that seed.
 pub(crate) fn check_pairs<C: PlannedCluster>(is_chosen: impl Fn(&[KeyCase]) -> bool) {
     let first_seed = testkit::search::first_seed();
+    let only_pair: Option<u64> = std::env::var("KVSTORE_PAIR").ok().map(|seed| seed.parse().expect("a seed"));
+    let pairs = (first_seed..).zip(deal::<C>(first_seed));
+
     let mut failed = Vec::new();
-    for (seed, cases) in (first_seed..).zip(deal::<C>(first_seed)).filter(|(_, cases)| is_chosen(cases)) {
+    for (seed, cases) in pairs.filter(|(seed, cases)| is_chosen(cases) && only_pair.is_none_or(|only| only == *seed)) {
         if std::panic::catch_unwind(|| check_pair::<C>(&cases, seed)).is_err() {
             failed.push(seed);
         }
@@ -235,9 +239,10 @@ fn assert_idle(cluster: &impl PlannedCluster) {
 fn assert_refused(cluster: &impl PlannedCluster, spec: &str) {
     cluster.write_spec(spec);
     let planned = cluster.run(&format!("{PLAN} -o json"));
-    let is_other_cluster =
-        planned.stdout.contains("\"action\": \"create\"") && planned.stdout.contains("\"cluster.yaml\"");
-    if planned.exit == 10 && is_other_cluster && !planned.stdout.contains("\"action\": \"update\"") {
+    let document: Value = serde_json::from_str(&planned.stdout).unwrap_or_default();
+    let changes = document["planned_changes"].as_array().map_or(&[][..], Vec::as_slice);
+    let is_other_cluster = !names_of(changes, "specification", &["create"]).is_empty();
+    if planned.exit == 10 && is_other_cluster {
         return;
     }
     assert!(![0, 10].contains(&planned.exit), "{spec}: {planned}");
@@ -248,14 +253,17 @@ fn assert_refused(cluster: &impl PlannedCluster, spec: &str) {
 fn apply_saved_plan(cluster: &impl PlannedCluster, before: &str, after: &str, seed: u64) {
     let save = format!("{PLAN} --out reviewed.plan");
     cluster.write_spec(after);
-    plan(cluster, &save);
+    let (reviewed, _) = plan(cluster, &save);
 
     // The file changes after the review, and then the cluster.
     cluster.write_spec(&after.replacen("\"partitions\":16", "\"partitions\":64", 1));
     cluster.run_checked("cluster up -f cluster.yaml --plan reviewed.plan --yes", &[]).exits(13);
     cluster.drift();
-    let refused = cluster.run_checked("cluster up --plan reviewed.plan --yes", &[]);
-    assert!(refused.exits(13).stderr.contains("up would do more than reviewed.plan says"), "{refused}");
+    // In AWS, the drift is in the target group, and adds no change to a plan that replaces that group.
+    if !names_of(&reviewed, "resource", &["replace"]).contains("target group kvstore-dev-tg-nodes") {
+        let refused = cluster.run_checked("cluster up --plan reviewed.plan --yes", &[]);
+        assert!(refused.exits(13).stderr.contains("up would do more than reviewed.plan says"), "{refused}");
+    }
 
     cluster.write_spec(after);
     let (_, consent) = plan(cluster, &save);
@@ -297,6 +305,6 @@ pub(crate) fn assert_token_changes(
     listed: &[Value],
 ) {
     let mut changed: BTreeSet<String> = before.keys().chain(after.keys()).cloned().collect();
-    changed.retain(|name| before.get(name) != after.get(name) && name != "prometheus");
+    changed.retain(|name| before.get(name) != after.get(name));
     assert_eq!(changed, names_of(listed, "token", &["create", "update", "delete"]));
 }

@@ -13,6 +13,7 @@ use infra::plan::Plan;
 use infra::resource::Kind;
 use infra::topology::NodeName;
 use infra::user_data::scripts;
+use kvnode_api::tokens::PROMETHEUS_TOKEN;
 use sha2::{Digest, Sha256};
 
 use super::prometheus;
@@ -32,7 +33,7 @@ use crate::tools::embedded;
 
 /// The record has a digest for each of hundreds of nodes, and a size limit.
 const DIGEST_BYTES: usize = 8;
-/// Takes the place of the digest for a node that the script has not reached.
+/// Takes the place of the digest for a node on which the script has failed.
 const NOT_INSTALLED: &str = "";
 
 fn marker_file(target: &AwsTarget) -> PathBuf {
@@ -99,6 +100,12 @@ impl JobChange {
         }
 
         let [before, after] = self.switches;
+        let ([.., had_prometheus], [.., has_prometheus]) = (before, after);
+        if had_prometheus != has_prometheus {
+            let action = if has_prometheus { Action::Create } else { Action::Delete };
+            plan.add(Change::new(Subject::Token, action, PROMETHEUS_TOKEN).with_detail("it may only read metrics"));
+        }
+
         for (index, job) in ["backups", "alerts"].into_iter().enumerate() {
             if before[index] && !after[index] {
                 plan.add_hazard(HazardKind::RemovedSafeguard, format!("the {job} are turned off"));
@@ -154,13 +161,16 @@ pub(crate) async fn install(
     let script = scripts::jobs_command(network, &connected.caller.account, &connected.job_digests());
     let missed = send_command(command, connected, &script).await?;
 
-    let names = network.nodes().iter().map(|node| node.name.clone());
-    // A new instance whose agent has yet to start installs the jobs by itself.
-    let is_missed = |node: &NodeName, error: &InstanceError| !error.agentless || !change.launched.contains(node);
-    let lacking: Vec<&NodeName> =
-        missed.iter().filter(|(node, error)| is_missed(node, error)).map(|(node, _)| node).collect();
-    daemon_record::record_jobs(target, &Vec::from_iter(names.filter(|node| !lacking.contains(&node))), &change.digest)?;
-    daemon_record::record_jobs(target, &Vec::from_iter(lacking.into_iter().cloned()), NOT_INSTALLED)?;
+    // A new instance whose agent has yet to start installs the jobs by itself. Any other silent instance keeps the jobs
+    // that it has, and so its record stays as it is.
+    let mut installed = Vec::from_iter(network.nodes().iter().map(|node| node.name.clone()));
+    let mut failed = Vec::new();
+    for (node, error) in missed.iter().filter(|(node, error)| !error.agentless || !change.launched.contains(node)) {
+        installed.retain(|other| other != node);
+        failed.extend((!error.agentless).then(|| node.clone()));
+    }
+    daemon_record::record_jobs(target, &installed, &change.digest)?;
+    daemon_record::record_jobs(target, &failed, NOT_INSTALLED)?;
 
     // An instance without an agent is only a warning, unless a job was switched on or off.
     let is_fatal = |error: &InstanceError| has_switched_job || !error.agentless;

@@ -24,6 +24,9 @@ const IN_VPC: &str =
     "{vpc_id: '{vpc}', load_balancer: internal, zones: [{name: us-east-1a, private_subnet: '{subnet0}'},
     {name: us-east-1b, private_subnet: '{subnet1}'}, {name: us-east-1c, private_subnet: '{subnet2}'}]}";
 
+/// The emulator's instances start no Prometheus, so this answers its health check.
+const HEALTHY_PROMETHEUS: &str = r#"curl() { [[ $* == */-/healthy ]] || command curl "$@"; }"#;
+
 const CASES: &[KeyCase] = &[
     case("", "flow_log_days: 7"),
     case("", "account: '123456789012'"),
@@ -77,7 +80,7 @@ const CASES: &[KeyCase] = &[
         "{vpc_id: vpc-0123456789abcdef0, zones: [{name: us-east-1a, private_subnet: subnet-1, public_subnet: subnet-2}]}",
     ),
     refused("", "vpc_cidr: 10.0.0.0/28"),
-    refused("", "routes: [{destination: 172.16.0.0/16, target: tgw-0123456789abcdef0}]"),
+    alone("", "routes: [{destination: 172.16.0.0/16, target: '{gateway}'}]"),
     refused("", "profile: missing"),
     refused("", "provider: local"),
     refused("", "project: other"),
@@ -128,6 +131,10 @@ impl<const TERRAFORM: bool> AwsCluster<TERRAFORM> {
         if spec.contains("{zone}") && !ids.contains_key("{zone}") {
             ids.insert("{zone}".to_owned(), references::create_hosted_zone(bed));
         }
+        if spec.contains("{gateway}") && !ids.contains_key("{gateway}") {
+            let gateway = bed.client().ec2("CreateTransitGateway", &[]).value("transitGatewayId");
+            ids.insert("{gateway}".to_owned(), gateway);
+        }
         if spec.contains("{vpc}") && !ids.contains_key("{vpc}") {
             ids.insert("{vpc}".to_owned(), create_existing_vpc(bed).0);
             for number in 0..3 {
@@ -159,6 +166,7 @@ impl<const TERRAFORM: bool> PlannedCluster for AwsCluster<TERRAFORM> {
         install_plugin(&bed);
         write_daemon_wrapper(&bed.file("bin/kvnode"), 1);
         std::fs::write(bed.file("server"), "#!/bin/sh\n# Prometheus\n").expect("written");
+        std::fs::write(bed.file("instance-environment"), HEALTHY_PROMETHEUS).expect("written");
         let lab = if TERRAFORM { Lab::Terraform(TerraformTestBed::from_bed(bed)?) } else { Lab::Sdk(bed) };
 
         let cluster = Self { lab, ids: Default::default(), _turn };
@@ -247,14 +255,28 @@ impl<const TERRAFORM: bool> PlannedCluster for AwsCluster<TERRAFORM> {
         let now = self.bed().inventory();
         let text = json!(listed).to_string();
         let nodes = names_of(listed, "node", &["create", "replace", "delete"]);
-        for name in now.missing_in(&inventory).into_iter().chain(inventory.missing_in(&now)) {
+        let mut unlisted = Vec::from_iter(now.missing_in(&inventory).into_iter().chain(inventory.missing_in(&now)));
+        unlisted.retain(|name| {
             let is_of_node = nodes.iter().any(|node| name.contains(node.as_str()));
-            // The inventory calls a rule `GROUP/DIRECTION/PORTS/PEER`, and a resource's name has dashes for slashes.
-            let is_named_rule = name.splitn(4, '/').nth(3).is_some_and(|peer| text.contains(&peer.replace('/', "-")));
-            let is_named = text.contains(&name) || is_named_rule || name == "(unnamed)" || name.contains("shared/key.");
-            assert!(is_named || is_of_node, "{name} is not in {text}");
-        }
+            !(text.contains(&name_in_plan(name)) || is_of_node || name == "(unnamed)" || name.contains("shared/key."))
+        });
+        assert!(unlisted.is_empty(), "{unlisted:?} are not in {text}");
         run
+    }
+}
+
+/// The inventory makes up names for resources that AWS does not name. Returns the part of a plan's name that stands for one.
+fn name_in_plan(name: &str) -> String {
+    if let Some(listener_or_rule) = name.strip_prefix("kvstore-dev-alb:") {
+        return format!("listener-main-{}", listener_or_rule.split('/').next().unwrap_or_default());
+    }
+    match name.splitn(4, '/').collect::<Vec<_>>()[..] {
+        [subnet, "acl" | "table"] => subnet.to_owned(),
+        [_group, _direction, ports, peer] => match peer.strip_prefix("kvstore-dev-sg-") {
+            Some(group) => format!("{}-{group}", ports.split('-').next().unwrap_or_default()),
+            None => peer.replace('/', "-"),
+        },
+        _ => name.to_owned(),
     }
 }
 

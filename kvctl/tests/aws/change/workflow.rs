@@ -177,7 +177,7 @@ fn workflow_applies_what_was_reviewed_with_terraform() {
 #[ignore = "deep: plans"]
 fn workflow_creates_a_cluster_only_from_the_reviewed_image() {
     let Some(pipeline) = Pipeline::<false>::start(&dev_spec("read", "")) else { return };
-    let prod = "provider: aws\nenvironment: prod\nvpc_cidr: 10.0.128.0/17\n";
+    let prod = "provider: aws\nenvironment: prod\nvpc_cidr: 10.0.128.0/17\nnat: single\n";
     assert!(pipeline.review("prod", prod).starts_with("### kvstore-prod: a new cluster"));
 
     publish_image(pipeline.bed());

@@ -115,11 +115,11 @@ fn restore_that_is_killed_at_any_step_ends_complete_and_hides_no_key() {
     let rows: String = (0..3_000).map(|number| format!("shop/{number},v\n")).collect();
     std::fs::write(local.path("keys.csv"), rows).expect("written");
     local.succeeds("-q kv import keys.csv --overwrite --yes");
-    local.succeeds("-q backup saved");
+    local.succeeds("-q backup saved/");
 
     for round in 0.. {
         local.succeeds("-q cluster down --delete-data --yes");
-        let restore = format!("{} --restore-from saved", local.first_up());
+        let restore = format!("{} --restore-from saved/", local.first_up());
         let mut child = local.command(&restore).stderr(Stdio::piped()).stdout(Stdio::null()).spawn().expect("kvctl");
         let mut lines = BufReader::new(child.stderr.take().expect("a pipe")).lines();
         let has_ended = lines.nth(round / 2).is_none();
@@ -139,7 +139,7 @@ fn restore_that_is_killed_at_any_step_ends_complete_and_hides_no_key() {
         let plain = local.run("cluster up");
         assert_ne!(local.run("kv get shop/2999 --timeout 1s").exit, 1, "round {round}: {plain}");
         if plain.exit != 0 {
-            local.follow_hint(&plain.exits(14).stderr.replace("SOURCE", "saved"), "to finish the restore: ");
+            local.follow_hint(&plain.exits(14).stderr.replace("SOURCE", "saved/"), "to finish the restore: ");
         }
         assert_eq!(local.succeeds("kv count").trim(), "3000", "round {round}");
         local.succeeds("cluster plan");

@@ -102,6 +102,15 @@ def profile_known(call):
     _check_profile(call, call.get("IamInstanceProfile.Name"), call.get("IamInstanceProfile.Arn"))
 
 
+@after("ec2", "ReplaceIamInstanceProfileAssociation")
+def profile_replaced(call, _result):
+    """moto changes only the association, and its instance would keep reporting the old profile."""
+    for association in call.ec2.iam_instance_profile_associations.values():
+        if association.association_id == call.get("AssociationId"):
+            profile = {"Arn": association.iam_instance_profile.arn, "Id": association.association_id}
+            call.ec2.modify_instance_attribute(association.instance_id, "iam_instance_profile", profile)
+
+
 @after("ec2", "RunInstances")
 def starts(_call, result):
     for instance in result_of(result).instances:
