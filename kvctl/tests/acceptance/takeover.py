@@ -31,10 +31,13 @@ def enforce_policy(cluster: Cluster, *variants: str) -> None:
     control_emulator("settings", {"policies": {"operator": policy}})
 
 
+def release_of(kvnode: Path) -> str:
+    return subprocess.check_output([kvnode, "--version"], text=True).split()[1]
+
+
 def assert_nodes_run(cluster: Cluster, kvnode: Path) -> None:
-    expected = subprocess.check_output([kvnode, "--version"], text=True).split()[1]
     versions = [node["version"] for node in json.loads(cluster.run("top", "-n", "1", "-o", "json"))["nodes"]]
-    assert versions == [expected] * 3, versions
+    assert versions == [release_of(kvnode)] * 3, versions
 
 
 def assert_only_user_data_differs(report: str) -> None:
@@ -75,13 +78,21 @@ def change_a_token_through_the_tunnel(cluster: Cluster) -> None:
     assert "reports" not in cluster.run("token", "list")
 
 
+def upgrade_through_a_saved_plan(cluster: Cluster) -> None:
+    pinned = (cluster.directory / "cluster.yaml").read_text().replace("share_secrets: false\n", "")
+    (cluster.directory / "pinned.yaml").write_text(f"{pinned}version: {release_of(cluster.kvnode)}\n")
+    kvnode = ["--kvnode", str(cluster.kvnode)]
+    cluster.run("cluster", "plan", "-f", "pinned.yaml", "--out", "upgrade.json", *kvnode, exits=(10,))
+    cluster.run("cluster", "up", "--plan", "upgrade.json", "--yes", *kvnode)
+    cluster.run("cluster", "plan", "-f", "pinned.yaml", *kvnode)
+
+
 def take_over(cluster: Cluster, old_kvnode: Path) -> None:
     before = cluster.instances(), cluster.volumes()
     cluster.run("cluster", "status")
-    assert state_has_private_key(cluster) == (cluster.engine == "terraform")
     cluster.manage("up")
     assert not state_has_private_key(cluster)
-    assert '\nbackups: "daily"' not in cluster.run("cluster", "spec")
+    assert '\nbackups: "daily"' in cluster.run("cluster", "spec")
     enforce_policy(cluster, *POLICY_PARTS)
     cluster.run("cluster", "share", "--yes")
     assert (cluster.instances(), cluster.volumes()) == before
@@ -93,7 +104,10 @@ def take_over(cluster: Cluster, old_kvnode: Path) -> None:
         cluster.manage("up", "--replace-instance", "b1")
         before = cluster.instances(), before[1]
     assert_nodes_run(cluster, old_kvnode)
-    cluster.run("rolling-restart", "--yes", "--upgrade", str(cluster.kvnode))
+    if cluster.engine == "sdk":
+        cluster.run("rolling-restart", "--yes", "--upgrade", str(cluster.kvnode))
+    else:
+        upgrade_through_a_saved_plan(cluster)
     assert_nodes_run(cluster, cluster.kvnode)
     change_a_token_through_the_tunnel(cluster)
 

@@ -71,7 +71,9 @@ impl PlanReview {
         let unplanned_needs = plan.needs.difference(&saved.needs);
         differences.extend(unplanned_needs.map(|consent| format!("it would need {}", consent.flag())));
         for (name, digest) in &plan.basis.binaries {
-            if let Some(reviewed) = saved.binaries.get(name).filter(|reviewed| *reviewed != digest) {
+            if let Some(reviewed) =
+                saved.binaries.get(name).filter(|reviewed| *reviewed != digest && !saved.upgrades_to(digest))
+            {
                 differences.push(format!("it would install the {name} with SHA-256 {digest}, and not {reviewed}"));
             }
         }

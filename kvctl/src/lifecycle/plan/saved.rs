@@ -12,7 +12,7 @@ use infra::spec;
 use kvnode_api::tokens::TokenDefinition;
 use serde::{Deserialize, Serialize};
 
-use super::change::Change;
+use super::change::{Change, Subject};
 use super::cluster_plan::{ClusterPlan, Consent};
 use super::{revision, specification};
 use crate::context::AwsEngine;
@@ -165,6 +165,12 @@ impl SavedPlan {
         }
         let message = format!("{} has changed since the plan was saved:\n{}", file.name(), lines.join("\n"));
         Err(CommandError::new(Exit::Refused, message).hint(PLAN_AGAIN))
+    }
+
+    /// Whether a reviewed upgrade installs this binary. Once the nodes run it, it is that of new instances too.
+    pub(super) fn upgrades_to(&self, sha256: &str) -> bool {
+        let upgrades = self.changes.iter().filter(|change| change.subject == Subject::Release);
+        upgrades.flat_map(|change| &change.attributes).any(|value| value.after.as_deref() == Some(sha256))
     }
 
     /// Whether a reviewed change removes the instance or volume with this id.
