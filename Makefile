@@ -90,5 +90,5 @@ bench-limits: ## measure how a busy token slows a quiet one, and deleted keys a 
 bench-scale: ## check what ten times the keys cost; rewrites the manual's tables (PARTS="small-cache default-cache")
 	python3 -B kvnode/benches/compare/scale.py $(PARTS)
 
-bench-peers: ## compare both engines with etcd and Redis; rewrites the manual's tables (PARTS="applications tasks retries small nodes zones distance stalls consul sizes background many")
+bench-peers: ## compare both engines with etcd and Redis; rewrites the manual's tables (PARTS="applications tasks retries small nodes zones distance stalls consul mirror sizes background many")
 	PYTHONPATH=kvnode/client/python/src "$$(sh .ci/python.sh --interpreter)" -B kvnode/benches/compare/run.py $(PARTS)

@@ -33,6 +33,7 @@
 #   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
 #   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
 #   consul      Patroni, Terraform, locks under faults; a real Consul (root) 12 kvctl/consul, kvnode/client
+#   mirror      cutovers from etcd, Consul and a cluster under faults    10  kvctl/mirror, kvctl/src/data/mirror
 #   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}, kvnode/src/command
 #   page        the page at /ui/ in Chromium (Debian's package)            7  kvnode/dashboard, kvctl/src/lifecycle/health/dashboard
 #   fuzz        our parsers under cargo fuzz, a minute each              ~4   kvnode/fuzz, wire, stored and backup formats
@@ -159,6 +160,11 @@ run() {
         build_programs
         sh .ci/consul.sh
         ;;
+    mirror)
+        . .ci/conda.sh
+        conda_install "$PWD/target/mirror" consul=1.7.3 etcd=3.4.16
+        PATH=$PWD/target/mirror/bin:$PATH
+        ;;
     portable) $bounded sh .ci/portable.sh ;;
     fuzz) KVSTORE_FUZZ_SECONDS=${KVSTORE_FUZZ_SECONDS:-$(size 600)} sh .ci/fuzz.sh ;;
     arm) $bounded sh .ci/dist/arm.sh ;;
@@ -183,7 +189,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults churn resume walks plans upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks consul health page fuzz dist kubernetes arm readme advisories"
+parts="storage simulation repairs histories soak kvsim ring faults churn resume walks plans upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks consul mirror health page fuzz dist kubernetes arm readme advisories"
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.
@@ -203,6 +209,7 @@ for part; do
     consul) needed="micromamba faketime nft flock unshare terraform" ;;
     opentofu | differential) needed="terraform micromamba" ;;
     kubernetes) needed="micromamba nft ip nsenter setpriv openssl" ;;
+    mirror) needed="micromamba openssl" ;;
     dist) needed="buildah jq micromamba" ;;
     portable) needed="debootstrap micromamba terraform ip tc readelf strip" ;;
     page) needed=chromium ;;

@@ -9,6 +9,7 @@ mod data_commands;
 mod guesses;
 mod help;
 pub(crate) mod invocation;
+pub mod leased_keys;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -67,6 +68,8 @@ pub enum Command {
     Backup(backup::BackupArgs),
     /// Restore a backup; existing keys are kept unless --overwrite is given
     Restore(backup::restore::RestoreArgs),
+    /// Make the keys equal to those of Consul, etcd, another cluster or a backup
+    Mirror(commands::mirror::MirrorArgs),
     /// Compare all replicas now and repair differences (anti-entropy)
     #[command(after_help = "Example:\n  kvctl repair --timeout 10m")]
     Repair(repair::RepairArgs),
@@ -292,6 +295,7 @@ mod tests {
           consul-proxy     Serve Consul's key and session API on a local port
           backup           Back up all keys to a directory, a file or S3, once or on a schedule
           restore          Restore a backup; existing keys are kept unless --overwrite is given
+          mirror           Make the keys equal to those of Consul, etcd, another cluster or a backup
          Observe and test:
           top              Show live health, request rates and latency; q quits
           dashboard        Serve the web dashboard on a local port

@@ -1,4 +1,4 @@
-//! What restores and imports must know of the stored form, so that they keep Consul's flags and move no lock.
+//! What restores, imports and mirrors must know of the stored form, so that they keep Consul's flags and move no lock.
 //!
 //! They do not know a proxy's `--sessions`, so sessions and claims are recognised by their form alone.
 
@@ -37,6 +37,19 @@ pub fn without_claim(content_type: Option<&str>) -> String {
 #[must_use]
 pub fn with_flags(flags: u64) -> String {
     Metadata { flags, ..Metadata::default() }.encode_unlocked()
+}
+
+/// Returns a Content-Type without what locks and transactions add to it, so that two values can be compared.
+#[must_use]
+pub fn comparable_type(content_type: Option<&str>) -> String {
+    let is_own_form = |text: &str| {
+        let mut parts = text.split(';').map(str::trim);
+        parts.next() == Some(metadata::OCTET_STREAM) && parts.all(|parameter| parameter.starts_with("consul-"))
+    };
+    match content_type {
+        Some(text) if !is_own_form(text) => text.to_owned(),
+        _ => with_flags(Metadata::decode_unlocked(content_type).flags),
+    }
 }
 
 /// Whether a value is the record of a claim, which has no meaning without its key's lock.

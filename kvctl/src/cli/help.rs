@@ -7,7 +7,7 @@ use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Operate a cluster", &["cluster", "verify", "rolling-restart", "node", "ring", "repair", "compact", "context"]),
-    ("Work with data", &["kv", "lock", "tfstate", "consul-proxy", "backup", "restore"]),
+    ("Work with data", &["kv", "lock", "tfstate", "consul-proxy", "backup", "restore", "mirror"]),
     ("Observe and test", &["top", "dashboard", "logs", "doctor", "monitoring", "bench", "drill"]),
     ("Manage access", &["token", "certs"]),
     ("Work with infrastructure tools", &["terraform", "aws", "inventory", "compare"]),

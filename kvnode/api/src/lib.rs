@@ -32,3 +32,7 @@ pub mod types;
 #[doc(hidden)]
 pub mod value_text;
 pub mod version;
+
+/// Begins the key of each record of `kvctl mirror`. A listing or a watch shows those keys only if it names this prefix.
+#[doc(hidden)]
+pub const MIRROR_RECORD_PREFIX: &str = "kvctl.mirror/~";

@@ -23,6 +23,7 @@ DISTANCE = "<!-- `make bench-peers` writes the round trips from here -->"
 STALLS = "<!-- `make bench-peers` writes the stalls from here -->"
 BATCH_STALLS = "<!-- `make bench-peers` writes the stalls of batches from here -->"
 CONSUL = "<!-- `make bench-peers` writes the comparison with Consul from here -->"
+MIRROR = "<!-- `make bench-peers` writes the mirror from here -->"
 CHART_LOADS = ["put", "get", "5 % puts, Zipf", "50 % puts, Zipf"]
 MAIN_LOADS = [*CHART_LOADS, "put, 1 connection", "get, 1 connection", "put, 16 KiB", "get, 16 KiB"]
 
@@ -198,6 +199,21 @@ def write_consul(docs: Path, parts: dict[str, Any]) -> None:
     replace(docs, [CONSUL, table(["", "proxy", "Consul", "proxy ÷ Consul"], rows), memory])
 
 
+def write_mirror(docs: Path, parts: dict[str, Any]) -> None:
+    labels = {
+        "copy": "first copy, s",
+        "make-mirror": "`etcdctl make-mirror`, s",
+        "pass": "pass over equal keys, s",
+        "exports": "exports of both sides, s",
+        "lag": "lag at 1 000 writes a second, p99 ms",
+        "copy MiB": "memory of the first copy, MiB",
+        "follower MiB": "memory of a follower, MiB",
+    }
+    sources = parts["mirror"]
+    rows = [[label, *(number(it[name]) if name in it else "" for it in sources.values())] for name, label in labels.items()]
+    replace(docs, [MIRROR, table(["source", *sources], rows)])
+
+
 def replace(docs: Path, blocks: list[str]) -> None:
     """Replaces the text from the mark that is the first block up to the next END, on the page that has the mark."""
     (page,) = (docs / name for name in PAGES if blocks[0] in (docs / name).read_text())
@@ -215,5 +231,6 @@ WRITERS = {
     "distance": write_distance,
     "stalls": write_stalls,
     "consul": write_consul,
+    "mirror": write_mirror,
     **dict.fromkeys(["small", "sizes", "background", "many"], write),
 }

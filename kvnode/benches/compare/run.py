@@ -21,6 +21,7 @@ from pathlib import Path
 import report
 from consul import consul
 from loads import DEFAULT, ROUNDS, STORES, fill, job, measure, running
+from mirror import mirror
 from nodes import nodes
 from stores import ROOT, WORK, Etcd, Kvstore, Redis, build, output, unpack
 from tasks import tasks
@@ -201,7 +202,7 @@ def stalls() -> object:
 
 def main(names):
     # Many keys last: deleting them keeps the disk busy for a while.
-    parts = {part.__name__: part for part in (applications, tasks, retries, small, nodes, zones, distance, stalls, consul, sizes, background, many)}
+    parts = {part.__name__: part for part in (applications, tasks, retries, small, nodes, zones, distance, stalls, consul, mirror, sizes, background, many)}
     if set(names) - set(parts):
         sys.exit(f"the parts are: {' '.join(parts)}")
     print("comparing with", unpack(), flush=True)

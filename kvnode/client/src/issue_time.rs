@@ -51,9 +51,17 @@ struct IssueState {
     seconds: Option<u64>,
     /// The attempts that may have reached the replicas.
     attempts: usize,
+    /// Whether the caller has chosen `seconds`.
+    is_pinned: bool,
 }
 
 impl IssueTime {
+    /// Returns an issue time that is never renewed, even if every attempt is refused as too old.
+    #[must_use]
+    pub fn fixed_at(seconds: u64) -> Self {
+        Self(Arc::new(Mutex::new(IssueState { seconds: Some(seconds), attempts: 0, is_pinned: true })))
+    }
+
     fn state(&self) -> MutexGuard<'_, IssueState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -62,7 +70,7 @@ impl IssueTime {
     /// first attempt sets to `now`: the cluster's time in seconds, if it is known.
     pub(super) fn begin_attempt(&self, now: Option<u64>) -> Option<u64> {
         let mut state = self.state();
-        if state.attempts == 0 {
+        if state.attempts == 0 && !state.is_pinned {
             state.seconds = now;
         }
         state.attempts += 1;
@@ -109,6 +117,13 @@ impl Client {
             issued.retract_attempt();
         }
         Ok(response)
+    }
+
+    /// Returns the cluster's time in seconds since 1970, once a node has responded.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cluster_seconds(&self) -> Option<u64> {
+        self.cluster_time().seconds_at(clock::monotonic_now())
     }
 
     pub(super) fn cluster_time(&self) -> MutexGuard<'_, ClusterTime> {
@@ -175,5 +190,14 @@ mod tests {
         let received = clock::monotonic_now();
         let time = ClusterTime::Known { seconds: 100, received };
         assert_eq!(time.seconds_at(received + Duration::from_millis(2999)), Some(102));
+    }
+
+    #[test]
+    fn chosen_issue_time_is_never_renewed() {
+        for (issued, second_time) in [(IssueTime::default(), 200), (IssueTime::fixed_at(100), 100)] {
+            assert_eq!(issued.begin_attempt(Some(100)), Some(100));
+            issued.retract_attempt();
+            assert_eq!(issued.begin_attempt(Some(200)), Some(second_time));
+        }
     }
 }

@@ -244,7 +244,7 @@ impl Client {
         Self { is_for_leases: true, ..self.clone() }
     }
 
-    /// Returns a client whose [`Client::list`] includes or omits the saved versions of Terraform states.
+    /// Returns a client whose listings and watches include or omit the saved versions of Terraform states.
     #[doc(hidden)]
     #[must_use]
     pub fn listing_history(&self, is_included: bool) -> Self {

@@ -90,6 +90,19 @@ impl Watching {
         Self { cursor, ..self }
     }
 
+    /// Opens a watch that has no cursor. Every change after this call is reported, or else a reset.
+    #[doc(hidden)]
+    pub async fn start(&mut self) -> Result<(), Error> {
+        // A stream begins with an id and no event.
+        while self.cursor.is_none() {
+            match self.buffer.take_event() {
+                Some(preamble) => self.cursor = parse(&String::from_utf8_lossy(&preamble)).0,
+                None => self.read_chunk().await?,
+            }
+        }
+        Ok(())
+    }
+
     /// Waits for the next event. It may be called again after an error, and resumes where it left off.
     ///
     /// # Errors
@@ -194,7 +207,11 @@ impl Watching {
             pairs.push(("present", "false".to_owned()));
         }
         pairs.extend(self.cursor.clone().map(|cursor| ("cursor", cursor)));
-        ApiCall::read(with_query("/v1/kv".to_owned(), &pairs))
+
+        let mut call = ApiCall::read(with_query("/v1/kv".to_owned(), &pairs));
+        call.headers
+            .extend(self.client.lists_history.map(|lists| (kvnode_api::headers::KV_HISTORY, lists.to_string())));
+        call
     }
 
     /// Tries to open the stream on each endpoint once. On failure, it sets `is_worth_another_round` to whether

@@ -23,6 +23,7 @@ pub mod kv;
 pub(crate) mod lock;
 pub mod logs;
 pub(crate) mod man;
+pub(crate) mod mirror;
 pub(crate) mod monitoring;
 pub mod node;
 pub(crate) mod properties;
@@ -77,6 +78,7 @@ async fn run_prepared(session: &Session, target: Option<&Target>, command: &Comm
         Command::Guard => run_guard().await,
         Command::Backup(args) => backup::run(session, args).await,
         Command::Restore(restore) => backup::restore::run(session, restore).await,
+        Command::Mirror(args) => mirror::run(session, args).await,
         Command::Repair(args) => repair::run(session, args).await,
         Command::Compact(args) => compact::run(session, args).await,
         Command::Node(command) => node::run(session, Target::declared(target), command).await,

@@ -85,6 +85,10 @@ impl<'a> CommandProperties<'a> {
                 Self { may_work_offline: true, ..Self::through_api(Effect::Writes, ApiAccess::Keys) }
             }
             Command::Lock(_) | Command::Backup(_) => Self::through_api(Effect::Writes, ApiAccess::Keys),
+            Command::Mirror(args) => {
+                let effect = if args.status || args.dry_run { Effect::Reads } else { Effect::Writes };
+                Self::through_api(effect, ApiAccess::Keys).without_idle_notice_if(args.follow)
+            }
             Command::ConsulProxy(_) => Self::through_api(Effect::Writes, ApiAccess::Keys).without_idle_notice(),
             Command::Repair(_) | Command::Compact(_) => Self::through_api(Effect::Writes, ApiAccess::EachNode),
             Command::Top(_) => Self::through_api(Effect::Reads, ApiAccess::Nodes(None)).without_idle_notice(),

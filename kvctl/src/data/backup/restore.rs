@@ -111,6 +111,12 @@ struct BackupEntries<'a> {
     reader: BackupReader<'a>,
 }
 
+impl<'a> BackupEntries<'a> {
+    fn open(source: &'a BackupSource, identities: &'a Identities, prefix: &'a [u8]) -> Result<Self, CommandError> {
+        Ok(Self { source, identities, prefix, reader: source.reader(identities)? })
+    }
+}
+
 impl EntrySource for BackupEntries<'_> {
     fn restart(&mut self) -> Result<(), CommandError> {
         self.reader = self.source.reader(self.identities)?;
@@ -127,12 +133,23 @@ impl EntrySource for BackupEntries<'_> {
 }
 
 /// A backup that was chosen, opened and verified.
-pub(super) struct PreparedBackup {
+pub(crate) struct PreparedBackup {
     source: BackupSource,
     identities: Identities,
-    pub(super) verified: VerifiedBackup,
+    pub(crate) verified: VerifiedBackup,
     /// Whether kvctl has picked it unasked, although it is neither the target's nor that of a predecessor of its name.
     is_foreign_choice: bool,
+}
+
+impl PreparedBackup {
+    /// Reads the keys with a prefix once, in their order.
+    pub(crate) fn lines_with<'a>(
+        &'a self,
+        prefix: &'a [u8],
+    ) -> Result<impl Iterator<Item = Result<Line, CommandError>> + 'a, CommandError> {
+        let mut entries = BackupEntries::open(&self.source, &self.identities, prefix)?;
+        Ok(std::iter::from_fn(move || entries.next_entry().transpose()))
+    }
 }
 
 pub(crate) async fn run(session: &Session, options: &RestoreOptions) -> Result<RestoreOutcome, CommandError> {
@@ -144,7 +161,7 @@ pub(crate) async fn run(session: &Session, options: &RestoreOptions) -> Result<R
 }
 
 /// Chooses and verifies the backup. `find_target` identifies the cluster to restore into.
-pub(super) async fn prepare(
+pub(crate) async fn prepare(
     session: &Session,
     options: &RestoreOptions,
     find_target: impl AsyncFnOnce() -> Option<BackupSeries>,
@@ -170,9 +187,8 @@ pub(super) async fn load(
     PreparedBackup { source, identities, verified, is_foreign_choice }: PreparedBackup,
 ) -> Result<RestoreOutcome, CommandError> {
     let undo_file = options.undo_file.as_deref();
-    let reader = source.reader(&identities)?;
     let prefix = options.prefix.as_deref().unwrap_or_default();
-    let mut entries = BackupEntries { source: &source, identities: &identities, prefix, reader };
+    let mut entries = BackupEntries::open(&source, &identities, prefix)?;
     let common_prefix = verified.selection.common_prefix();
 
     if options.dry_run {

@@ -5,7 +5,7 @@
 
 mod backup;
 mod backup_files;
-mod balancer;
+pub(super) mod balancer;
 mod many;
 mod renew;
 mod retries;

@@ -46,8 +46,12 @@ impl LocalTestCluster {
 
     /// Starts and selects a three-node cluster `stage`, beside a one-node cluster that has the default name.
     pub(crate) fn beside_the_default_cluster() -> Self {
+        Self::beside_a_default_cluster_with("--zones a --replicas 1 --accept-zone-outage")
+    }
+
+    pub(crate) fn beside_a_default_cluster_with(flags: &str) -> Self {
         let mut stage = Self::new();
-        stage.succeeds(&format!("{} --zones a --replicas 1 --accept-zone-outage", stage.first_up()));
+        stage.succeeds(&format!("{} {flags}", stage.first_up()));
         stage.name = "stage";
         stage.ports = free_ports();
         stage.succeeds(&format!("{} stage", stage.first_up()));

@@ -23,6 +23,7 @@ mod lock;
 mod lock_jobs;
 mod lost_data;
 mod maintenance;
+mod mirror;
 mod monitoring;
 mod multiple_clusters;
 mod old_nodes;

@@ -1,10 +1,12 @@
-//! Decides which of this project's own keys a listing or a watch shows: lock queues and saved Terraform versions.
+//! Decides which of this project's own keys a listing or a watch shows: lock queues, saved Terraform versions, and the
+//! records of mirrors.
 //!
-//! They are stored beside the user's keys, so that the same token prefixes cover them, but they are not the user's
+//! The first two are stored beside the user's keys, so that the same token prefixes cover them, but none is the user's
 //! data. A request shows them only if it names them, or asks for the history. Reads and writes of one key are not
 //! affected. The node that receives the request filters, so its replicas may run any release.
 
 use http::request::Parts;
+use kvnode_api::MIRROR_RECORD_PREFIX;
 use kvnode_api::headers::KV_HISTORY;
 use kvnode_api::terraform::{KEY_PREFIX, split_version_key};
 
@@ -18,6 +20,7 @@ const QUEUE_SUFFIX: &[u8] = b".~queue";
 enum InternalKind {
     LockQueue,
     StateVersion,
+    MirrorRecord,
 }
 
 /// A key that a lock client or the Terraform backend keeps for the key of a user.
@@ -31,6 +34,10 @@ impl<'a> InternalKey<'a> {
     /// Recognizes an internal key. Its `stem` is the user's key plus the separator, `#` or `.~`: a request must spell
     /// out that much to see the key.
     fn parse(key: &'a [u8]) -> Option<Self> {
+        if key.starts_with(MIRROR_RECORD_PREFIX.as_bytes()) {
+            return Some(Self { kind: InternalKind::MirrorRecord, stem: &key[..MIRROR_RECORD_PREFIX.len()] });
+        }
+
         // A saved Terraform version is `STATE#version-NUMBER`.
         if let Some((state, _)) = split_version_key(key)
             && state.starts_with(KEY_PREFIX.as_bytes())
@@ -85,7 +92,7 @@ impl KeyVisibility {
 
     /// Whether a listing has the key. Queue keys always expire, so a backup keeps a key that only looks like one.
     pub(super) fn lists(&self, key: &[u8], expires: bool) -> bool {
-        self.shows(key) || (self.has_history && !expires)
+        self.shows(key) || (self.has_history && !expires && !key.starts_with(MIRROR_RECORD_PREFIX.as_bytes()))
     }
 }
 

@@ -9,6 +9,7 @@ pub(super) const CRATES: &[&str] = &[
     "kvctl",
     "kvctl/consul",
     "kvctl/formats",
+    "kvctl/mirror",
     "kvnode",
     "kvnode/api",
     "kvnode/audit",

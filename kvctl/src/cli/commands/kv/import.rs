@@ -6,9 +6,10 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
-use formats::import::{ImportIntent, LeasedKeys};
+use formats::import::ImportIntent;
 use serde::Serialize;
 
+use crate::cli::leased_keys::LeasedKeysArg;
 use crate::data::bulk::import::{self, ImportOptions, ImportOutcome};
 use crate::data::bulk::preview::{self, LoadPreview};
 use crate::data::bulk::{self};
@@ -96,15 +97,6 @@ pub enum ValueEncodingArg {
     Base64,
 }
 
-/// The actions of `--leased-keys`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum LeasedKeysArg {
-    /// Leave them out
-    Skip,
-    /// Store them without an expiry time
-    Keep,
-}
-
 #[derive(Serialize)]
 struct ImportPreviewJson {
     keys: u64,
@@ -129,10 +121,7 @@ pub(super) async fn run(session: &Session, import: &ImportArgs) -> Result<Exit, 
         }),
         add_prefix: import.add_prefix.as_bytes().to_vec(),
         intent: ImportIntent {
-            leased_keys: import.leased_keys.map(|action| match action {
-                LeasedKeysArg::Skip => LeasedKeys::Skip,
-                LeasedKeysArg::Keep => LeasedKeys::Keep,
-            }),
+            leased_keys: import.leased_keys.map(Into::into),
             allows_partial: import.allow_partial,
             allows_empty: import.allow_empty,
             allows_ambiguous: import.allow_ambiguous,

@@ -2,9 +2,10 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -13,23 +14,27 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, Server
 use super::LocalTestCluster;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum BalancerMode {
+pub(crate) enum BalancerMode {
     Faithful,
     /// Drops the header with the cluster's id.
     HidesClusterId,
     /// Forwards the first write, and then closes its connection.
     LosesFirstWriteResponse,
+    /// Refuses the first batch, but forwards it once the file of this name exists, and then deletes that file.
+    DelaysFirstBatchUntil(&'static str),
 }
 
+#[derive(Clone)]
 struct FakeBalancer {
     front: Arc<ServerConfig>,
     back: Arc<ClientConfig>,
     node: String,
     mode: BalancerMode,
+    home: PathBuf,
 }
 
 /// Starts a load balancer and returns the kvctl flags to reach it.
-pub(super) fn start(local: &LocalTestCluster, mode: BalancerMode) -> String {
+pub(crate) fn start(local: &LocalTestCluster, mode: BalancerMode) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("an address");
     let directory = local.path(&format!("balancer-{}", address.port()));
@@ -48,7 +53,8 @@ pub(super) fn start(local: &LocalTestCluster, mode: BalancerMode) -> String {
     roots.add(CertificateDer::from_pem_slice(&ca).expect("a certificate")).expect("a CA");
     let back = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().expect("TLS");
     let back = back.with_root_certificates(roots).with_no_client_auth().into();
-    let mut balancer = FakeBalancer { front, back, node: endpoints[0].replace("https://", ""), mode };
+    let mut balancer =
+        FakeBalancer { front, back, node: endpoints[0].replace("https://", ""), mode, home: local.path("") };
     std::thread::spawn(move || listener.incoming().flatten().for_each(|socket| drop(balancer.serve(socket))));
     format!("--endpoint https://{address} --ca-file {0}/ca.pem --token-file {0}/backup-token", directory.display())
 }
@@ -68,14 +74,21 @@ impl FakeBalancer {
             return client.write_all(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
         }
 
-        let socket = TcpStream::connect(&self.node)?;
-        let connection = ClientConnection::new(Arc::clone(&self.back), socket.peer_addr()?.ip().into()).expect("TLS");
-        let (mut node, mut response) = (StreamOwned::new(connection, socket), String::new());
-        write!(node, "{request}\r\nconnection: close\r\n\r\n")?;
-        node.write_all(&body)?;
-        // The node may close without a TLS alert. The client notices a response that is really incomplete.
-        drop(node.read_to_string(&mut response));
+        if let BalancerMode::DelaysFirstBatchUntil(name) = self.mode
+            && request.contains(" /v1/batch")
+        {
+            self.mode = BalancerMode::Faithful;
+            let (balancer, signal) = (self.clone(), self.home.join(name));
+            std::thread::spawn(move || {
+                testkit::wait::within(Duration::from_secs(300), name, || signal.exists());
+                balancer.forward(&request, &body).and_then(|_| std::fs::remove_file(signal))
+            });
+            let problem = r#"{"type":"x","title":"held","status":403,"detail":"held","outcome":"unknown"}"#;
+            let head = "HTTP/1.1 403 Forbidden\r\ncontent-type: application/problem+json\r\nconnection: close";
+            return write!(client, "{head}\r\ncontent-length: {}\r\n\r\n{problem}", problem.len());
+        }
 
+        let mut response = self.forward(&request, &body)?;
         if self.mode == BalancerMode::LosesFirstWriteResponse && !request.starts_with("GET ") {
             self.mode = BalancerMode::Faithful;
             return Ok(());
@@ -84,5 +97,16 @@ impl FakeBalancer {
             response = response.replace("kv-cluster:", "hidden:");
         }
         client.write_all(response.as_bytes())
+    }
+
+    fn forward(&self, request: &str, body: &[u8]) -> io::Result<String> {
+        let socket = TcpStream::connect(&self.node)?;
+        let connection = ClientConnection::new(Arc::clone(&self.back), socket.peer_addr()?.ip().into()).expect("TLS");
+        let (mut node, mut response) = (StreamOwned::new(connection, socket), String::new());
+        write!(node, "{request}\r\nconnection: close\r\n\r\n")?;
+        node.write_all(body)?;
+        // The node may close without a TLS alert. The client notices a response that is really incomplete.
+        drop(node.read_to_string(&mut response));
+        Ok(response)
     }
 }
