@@ -80,11 +80,11 @@ marked() {
 prepare() {
     build="--workspace --no-default-features"
     case $1 in
-    aws* | plans | terraform* | opentofu | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
+    aws* | plans | terraform* | opentofu | differential | sweep | mixtures) build=--workspace && sh .ci/emulator.sh ;;
     machines | walks | whole-aws | takeover | arm) build=--workspace && sh .ci/hosts.sh ;;
     hosts | dist) sh .ci/hosts.sh ;;
     esac
-    case $1 in aws-commands | plans | terraform* | opentofu | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
+    case $1 in aws-commands | plans | terraform* | opentofu | differential | whole-aws | takeover) sh .ci/terraform.sh mirror ;; esac
     case $1 in aws-commands) sh .ci/try-aws.sh --install ;; esac
     case $1 in machines | hosts | walks) sh .ci/playbooks.sh --install ;; esac
 }

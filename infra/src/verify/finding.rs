@@ -212,6 +212,20 @@ pub struct FindingTraffic {
     pub(super) sources: BTreeSet<IpNet>,
     /// The packets to the configured ports of the group's databases, beyond the well-known ports.
     pub(super) to_databases: PacketSet,
+    /// The packets that would be critical if a resource that is not fully known turned out to be public.
+    pub(super) maybe_critical: PacketSet,
+}
+
+impl Finding {
+    /// Returns the highest severity that the finding could have if everything were known.
+    #[must_use]
+    pub fn worst_severity(&self) -> Severity {
+        let may_be_critical = self
+            .traffic
+            .as_ref()
+            .is_some_and(|traffic| traffic.parts.iter().any(|part| part.packets.overlaps(&traffic.maybe_critical)));
+        if may_be_critical { Severity::Critical } else { self.severity }
+    }
 }
 
 /// Packets of a finding that share a check, a severity and a peer.

@@ -78,6 +78,7 @@ impl AcceptanceRules {
         }
         document.changes = subject.changes(observation);
         document.exit_code = findings_exit_code(&document, self.threshold) as u8;
+        notes.extend(unknown_severity_note(&document, self.threshold));
         notes.extend(harmless_unknowns_note(&document, self.threshold));
         document.notes = [subject.warnings(), &notes].concat();
         Ok(EvaluatedReport { document, notes, suppressed })
@@ -181,6 +182,10 @@ pub(super) fn findings_exit_code(document: &VerifyDocument, threshold: FailureTh
         return Exit::Findings;
     }
 
+    if count_maybe_failing(document, threshold) > 0 {
+        return Exit::Undetermined;
+    }
+
     let unknown: Vec<&Finding> = unaccepted().filter(|finding| finding.status == FindingStatus::Unknown).collect();
     // The verdict can be unknown without any such finding, as when no check was conclusive. No threshold excuses that.
     if document.verdict == VerifyVerdict::Unknown && unknown.is_empty() {
@@ -194,6 +199,27 @@ pub(super) fn findings_exit_code(document: &VerifyDocument, threshold: FailureTh
         threshold.is_explicit && has_worst_case && finding.severity < threshold.severity
     };
     if unknown.iter().all(is_harmless) { Exit::Ok } else { Exit::Undetermined }
+}
+
+/// Counts the findings that are below the threshold only as far as the input shows.
+fn count_maybe_failing(document: &VerifyDocument, threshold: FailureThreshold) -> usize {
+    let may_fail = |finding: &&Finding| {
+        finding.accepted.is_none()
+            && finding.severity < threshold.severity
+            && finding.worst_severity() >= threshold.severity
+    };
+    document.findings.iter().filter(may_fail).count()
+}
+
+fn unknown_severity_note(document: &VerifyDocument, threshold: FailureThreshold) -> Option<String> {
+    let count = count_maybe_failing(document, threshold);
+    (count > 0).then(|| {
+        format!(
+            "{} may be critical, because it is not known whether a public resource is behind the open database port; \
+            close the port, or add a waiver",
+            pluralize(count, "finding")
+        )
+    })
 }
 
 /// Names `--fail-on` if the exit code is 11 only because the threshold was not given explicitly.

@@ -40,7 +40,7 @@ const ONLY_UNDER: &[(&str, &[&str])] = &[
     ("Instant::now(", &[CLOCK_PATHS[0], CLOCK_PATHS[1], CLOCK_PATHS[2], SIMULATOR_MAIN]),
     ("SystemTime::now(", CLOCK_PATHS),
     ("process::exit", &["kvnode/src/main.rs", "kvctl/src/main.rs"]),
-    ("serde_yaml::", &["infra/src/spec/"]),
+    ("serde_yaml::", &["infra/src/spec/", "infra/src/verify/terraform/inventory/resource_types.rs"]),
     ("kvnode::", &["kvnode/"]),
     // The SDK is confined to one module. One file sends requests, and one disables retries for all services.
     ("aws_config", &["infra/src/provider/aws/client/clients.rs"]),

@@ -3,7 +3,7 @@
 //! A packet arrives if the member has a public address, the subnet's route to the sender leads to an internet gateway,
 //! and the network ACL admits it. To arrive, all three must be known. To be stopped, every resource that may use the
 //! group must be known, and one layer must be known to stop the packet before each of them. A packet also arrives if it
-//! reaches a network load balancer that forwards it to the member.
+//! reaches a network load balancer or an accelerator that forwards it to the member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -176,6 +176,8 @@ pub(super) struct ArrivalTracer<'a> {
     acls: BTreeMap<&'a str, PacketSet>,
     /// The packets that may arrive at a member whose groups are not known.
     reaching_unassigned: PacketSet,
+    /// The part of them for members that are known to have a public address.
+    reaching_public_unassigned: PacketSet,
 }
 
 impl<'a> ArrivalTracer<'a> {
@@ -191,23 +193,25 @@ impl<'a> ArrivalTracer<'a> {
             }
         }
 
-        let tracer = Self { index, tables, acls, reaching_unassigned: PacketSet::none() };
-        Self { reaching_unassigned: tracer.packets_reaching_unassigned(), ..tracer }
+        let none = PacketSet::none;
+        let tracer = Self { index, tables, acls, reaching_unassigned: none(), reaching_public_unassigned: none() };
+        let unassigned: Vec<_> = index.inventory.members.iter().filter(|member| member.groups.is_none()).collect();
+        Self {
+            reaching_unassigned: tracer.direct_reach(&unassigned, PublicMembers::Possible).possible,
+            reaching_public_unassigned: tracer.direct_reach(&unassigned, PublicMembers::Known).possible,
+            ..tracer
+        }
     }
 
-    /// Returns the packets that may reach a member whose groups are unknown, and which may therefore use any group.
-    fn packets_reaching_unassigned(&self) -> PacketSet {
-        let mut reaching = Vec::new();
-        for member in distinct_members(self.index.inventory.members.iter().filter(|member| member.groups.is_none())) {
-            for family in IpFamily::BOTH {
-                let (packets, arrival) = self.follow(member, from_sources(family.addresses()), family);
-                // For such a member, `Unknown` means that no layer stops the packets.
-                if arrival == Arrival::Unknown {
-                    reaching.push(packets);
-                }
-            }
+    /// Returns the packets that may reach a public user of a group: one of its known `members`, or a resource that the
+    /// input does not show as such. Members of other stacks count only where their groups would.
+    pub(super) fn worst_reach(&self, group: &InventoryGroup, members: &[&'a GroupMember]) -> PacketSet {
+        let inventory = self.index.inventory;
+        let may_have_other_members = !inventory.has_all_members && !group.is_new && !inventory.tolerates_unseen_groups;
+        if may_have_other_members || group.has_hidden_members {
+            return PacketSet::all();
         }
-        PacketSet::union_of(&reaching)
+        self.reach(members, PublicMembers::Possible).possible.union(&self.reaching_public_unassigned)
     }
 
     /// The packets that reach any of these members.
@@ -231,7 +235,12 @@ impl<'a> ArrivalTracer<'a> {
 
     /// Returns the packets from the internet that one load balancer listener delivers to `target`.
     fn follow_path(&self, path: &ForwardedPath<'a>, target: &GroupMember) -> Reach {
-        let sent = path.forward(&self.direct_reach(&path.balancer, PublicMembers::Possible));
+        let reaching = if path.is_accelerated {
+            Reach { certain: PacketSet::all(), possible: PacketSet::all() }
+        } else {
+            self.direct_reach(&path.balancer, PublicMembers::Possible)
+        };
+        let sent = path.forward(&reaching);
         if !path.preserves_client_address {
             return sent;
         }

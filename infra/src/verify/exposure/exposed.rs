@@ -19,6 +19,9 @@ use crate::resource::Direction;
 use crate::verify::layers::groups::RuleTraffic;
 use crate::verify::layers::internet::is_internet;
 
+/// Followed by a member's place, this says what is not known about a rule that may or may not expose it.
+pub(super) const UNKNOWN_PATH: &str = "whether the internet can reach ";
+
 /// The members that a plan newly exposes to the rules of one group.
 pub(super) struct GroupExposure<'a> {
     pub(super) group: &'a InventoryGroup,
@@ -288,7 +291,7 @@ fn exposed_parts<'a>(place: &str, rule: &ParsedRule<'a>, reach: &Reach, ignored:
 
     let mut doubtful = rule.clone();
     if rule.unknown.is_none() {
-        doubtful.unknown = Some(format!("whether the internet can reach {place}"));
+        doubtful.unknown = Some(format!("{UNKNOWN_PATH}{place}"));
         doubtful.has_unknown_path = true;
     }
 

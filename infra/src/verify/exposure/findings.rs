@@ -10,6 +10,7 @@ use packets::PacketSet;
 
 use super::arrival::{ArrivalTracer, PublicMembers};
 use super::checks::{DATABASE, LIMITED_SOURCES, RULES_ARE_KNOWN};
+use super::exposed::UNKNOWN_PATH;
 use super::index::InventoryIndex;
 use super::inventory::{GroupMember, InventoryGroup, unidentified_label};
 use super::masks::{mask_block, mask_name};
@@ -68,6 +69,7 @@ impl<'a> GroupReview<'a> {
         let records = rules.iter().flat_map(|rule| self.baseline_records(rule)).collect();
         let sources = rules.iter().flat_map(|rule| &rule.form.remotes).copied().collect();
         let location = self.source_location(&members, rules);
+        let maybe_critical = self.maybe_critical_packets(&parts);
 
         Finding {
             severity: parts.iter().map(|part| part.severity).max().unwrap_or(finding.severity),
@@ -80,6 +82,7 @@ impl<'a> GroupReview<'a> {
                 records,
                 sources,
                 to_databases: self.database_packets(),
+                maybe_critical,
             })),
             ..finding
         }
@@ -113,6 +116,16 @@ impl<'a> GroupReview<'a> {
             raised.push(TrafficPart { severity: Severity::Critical, packets: critical, ..part.clone() });
         }
         parts.into_iter().chain(raised).filter(|part| !part.packets.is_empty()).collect()
+    }
+
+    /// Returns the packets to database ports that are not critical only because the input does not show who gets them.
+    fn maybe_critical_packets(&self, parts: &[TrafficPart]) -> PacketSet {
+        let is_below_critical = |part: &&TrafficPart| part.check == DATABASE.id && part.severity < Severity::Critical;
+        let packets = PacketSet::union_of(parts.iter().filter(is_below_critical).map(|part| &part.packets));
+        if packets.is_empty() {
+            return packets;
+        }
+        packets.intersection(&self.tracer.worst_reach(self.group, self.members()))
     }
 
     /// Returns what a baseline stores for a rule: one `PORTS from PEER` per peer, with sensitive peers masked.
@@ -237,7 +250,12 @@ impl<'a> GroupReview<'a> {
             let fingerprint_item = format!("{}/{what}", self.group.label);
             let finding =
                 RULES_ARE_KNOWN.finding(self.group.subject(), &[fingerprint_item], &ExposureDefect::Unknown { what });
-            findings.push(self.with_evidence(finding, &rules, worst_traffic));
+            let mut finding = self.with_evidence(finding, &rules, worst_traffic);
+            // If the doubt is about one resource, a waiver may name that instead of its group.
+            if let Some((traffic, place)) = finding.traffic.as_mut().zip(what.strip_prefix(UNKNOWN_PATH)) {
+                traffic.labels.push(place.to_owned());
+            }
+            findings.push(finding);
         }
         findings
     }

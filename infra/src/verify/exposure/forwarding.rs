@@ -1,10 +1,11 @@
-//! Follows the listeners of public network load balancers to their targets, which need no public address.
+//! Follows the listeners of public network load balancers and accelerators to targets, which need no public address.
 //!
 //! A target that sees the client's address filters it with its own rules, so `arrival` only extends the path. A rule
 //! that admits the load balancer itself admits all its clients, and for that the target's group gets a relayed rule.
 //! That is how a web service is meant to work, so only administration and database ports are relayed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use ipnet::IpNet;
@@ -12,7 +13,7 @@ use packets::{PacketSet, all_addresses};
 
 use super::arrival::Reach;
 use super::index::InventoryIndex;
-use super::inventory::{Forwarding, GroupMember, Listener, TargetGroup};
+use super::inventory::{Forwarding, GroupMember, Listener, PortSpan, TargetGroup, TargetRegistration};
 use super::opening::{SERVICE_PORTS, is_public};
 use super::rules::{ParsedRule, RulePeer, parse_rules};
 use super::sets::{ALL_PORTS, IpFamily, from_sources, sources_of, to_set, with_sources};
@@ -30,7 +31,9 @@ pub(super) struct ForwardedPath<'a> {
     pub(super) preserves_client_address: bool,
     /// Whether the load balancer or the target is in another stack, so that the plan's groups say nothing about it.
     pub(super) leaves_input: bool,
-    target_port: Option<u16>,
+    /// Whether the packets come from an accelerator, so that no route or ACL can stop them before the load balancer.
+    pub(super) is_accelerated: bool,
+    target_ports: Option<PortSpan>,
     /// The packets that the load balancer's own groups admit.
     admitted: Reach,
 }
@@ -47,10 +50,10 @@ struct Target<'a> {
 impl ForwardedPath<'_> {
     /// The packets that leave for the target, given those that reach the load balancer.
     pub(super) fn forward(&self, reaching: &Reach) -> Reach {
-        let translate = |packets: &PacketSet| to_set([&self.traffic(self.target_port, self.clients(packets))]);
+        let translate = |packets: &PacketSet| to_set([&self.traffic(self.target_ports, self.clients(packets))]);
 
         let possible = translate(&reaching.possible.intersection(&self.admitted.possible));
-        let are_ports_known = self.listener.port.is_some() && self.target_port.is_some();
+        let are_ports_known = self.listener.ports.is_some() && self.target_ports.is_some();
         let certain = if are_ports_known {
             translate(&reaching.certain.intersection(&self.admitted.certain))
         } else {
@@ -61,26 +64,39 @@ impl ForwardedPath<'_> {
 
     /// The senders of those packets that go to the listener's port.
     fn clients(&self, packets: &PacketSet) -> Vec<IpNet> {
-        sources_of(&packets.intersection(&to_set([&self.traffic(self.listener.port, all_addresses())])))
+        sources_of(&packets.intersection(&to_set([&self.traffic(self.listener.ports, all_addresses())])))
     }
 
-    fn traffic(&self, port: Option<u16>, remotes: Vec<IpNet>) -> RuleTraffic {
+    fn traffic(&self, ports: Option<PortSpan>, remotes: Vec<IpNet>) -> RuleTraffic {
         let protocol = self.listener.protocol;
-        RuleTraffic { protocols: protocol..=protocol, ports: port.map_or(ALL_PORTS, |port| port..=port), remotes }
+        let ports = ports.map_or(ALL_PORTS, |(first, last)| first..=last);
+        RuleTraffic { protocols: protocol..=protocol, ports, remotes }
+    }
+
+    /// Whether this is the path of an accelerator that may deliver to a port of the `next` listener.
+    fn accelerates(&self, next: &Listener) -> bool {
+        let accepted = self.traffic(next.ports, Vec::new());
+        self.listener.is_accelerator
+            && self.listener.protocol == next.protocol
+            && self.traffic(self.target_ports, Vec::new()).overlaps_ports(&accepted)
     }
 }
 
 /// Returns the paths from the internet, by their target's place: its AWS id or Terraform address. A listener has no
-/// path if its load balancer is internal.
+/// path if its load balancer is internal, unless an accelerator leads to it.
 pub(super) fn find_paths<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Vec<ForwardedPath<'a>>> {
     let forwarding = &index.inventory.forwarding;
+    let (accelerators, balancers): (Vec<_>, Vec<_>) = forwarding.listeners.iter().partition(|one| one.is_accelerator);
+
     let mut paths: BTreeMap<&str, Vec<ForwardedPath<'a>>> = BTreeMap::new();
-    for listener in &forwarding.listeners {
+    for listener in accelerators.into_iter().chain(balancers) {
         let visible = visible_balancer(index, listener);
         let balancer = if visible.is_empty() { vec![&*UNSEEN_BALANCER] } else { visible.clone() };
         let interface = balancer[0];
+        let mut paths_to_balancer = paths.get(interface.place.as_str()).into_iter().flatten();
+        let is_accelerated = listener.is_accelerator || paths_to_balancer.any(|path| path.accelerates(listener));
         let is_internal = interface.has_public_ipv4 == Some(false);
-        if is_internal {
+        if is_internal && !is_accelerated {
             continue;
         }
 
@@ -93,7 +109,8 @@ pub(super) fn find_paths<'a>(index: &InventoryIndex<'a>) -> BTreeMap<&'a str, Ve
                 balancer: balancer.clone(),
                 leaves_input: is_foreign || visible.is_empty(),
                 preserves_client_address: settings.preserves_client_address,
-                target_port: settings.port,
+                is_accelerated,
+                target_ports: settings.ports,
                 admitted: admitted.clone(),
             });
         }
@@ -116,7 +133,7 @@ pub(super) fn visible_balancer<'a>(index: &InventoryIndex<'a>, listener: &Listen
 /// Returns a listener's targets, with `place: None` for those that the input lacks. A target group that the input lacks
 /// is assumed to use the listener's port.
 fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target<'a>> {
-    let assumed = TargetGroup { port: listener.port, preserves_client_address: true };
+    let assumed = TargetGroup { ports: listener.ports, preserves_client_address: true };
     let Some(ids) = &listener.target_groups else {
         return vec![Target { place: None, is_foreign: false, settings: assumed }];
     };
@@ -127,20 +144,37 @@ fn targets_of<'a>(forwarding: &'a Forwarding, listener: &Listener) -> Vec<Target
             forwarding.target_groups.get(id).or(forwarding.looked_up_target_groups.get(id)).copied().unwrap_or(assumed);
         let count_before = targets.len();
         for registration in forwarding.registrations.iter().filter(|registration| registration.target_group == *id) {
-            let region = registration.region.as_deref();
-            let places = registration.target.as_ref().map(|target| forwarding.places_of(target, region));
-            let settings = TargetGroup { port: registration.own_port.or(settings.port), ..settings };
-            if places.as_ref().is_none_or(Vec::is_empty) {
-                targets.push(Target { place: None, is_foreign: places.is_some(), settings });
-            }
-            let known = places.into_iter().flatten();
-            targets.extend(known.map(|place| Target { place: Some(place), is_foreign: false, settings }));
+            let ports = registration.own_port.map(|port| (port, port)).or(settings.ports);
+            targets.extend(registered_targets(forwarding, registration, TargetGroup { ports, ..settings }));
         }
         // A target group without registrations is assumed to get its targets from outside the input.
         if targets.len() == count_before {
             targets.push(Target { place: None, is_foreign: true, settings });
         }
     }
+    targets
+}
+
+/// Returns the members that a registration may name, and one target without a place if its region has none of them.
+fn registered_targets<'a>(
+    forwarding: &'a Forwarding,
+    registration: &TargetRegistration,
+    settings: TargetGroup,
+) -> Vec<Target<'a>> {
+    let Some(identifier) = &registration.target else {
+        return vec![Target { place: None, is_foreign: false, settings }];
+    };
+
+    let mut targets = Vec::new();
+    let mut places = forwarding.places_of(identifier, registration.region.as_deref());
+    if places.is_empty() {
+        targets.push(Target { place: None, is_foreign: true, settings });
+        // Unlike a name, an address or an id also means something in a peered VPC.
+        if identifier.parse::<IpAddr>().is_ok() || identifier.starts_with("i-") {
+            places = forwarding.places_of(identifier, None);
+        }
+    }
+    targets.extend(places.into_iter().map(|place| Target { place: Some(place), is_foreign: false, settings }));
     targets
 }
 
@@ -212,9 +246,9 @@ fn relayed_rule<'a>(
     path: &ForwardedPath<'a>,
     rules: &[ParsedRule<'_>],
 ) -> Option<ParsedRule<'a>> {
-    let target_port = path.target_port?;
+    let target_ports = path.target_ports?;
     let clients = path.clients(&path.admitted.certain);
-    let form = path.traffic(Some(target_port), clients);
+    let form = path.traffic(Some(target_ports), clients);
     let forwarded = to_set([&form]);
     if !forwarded.overlaps(&SERVICE_PORTS) {
         return None;
@@ -268,7 +302,9 @@ fn admits_interface(
     rule: &ParsedRule<'_>,
     member: &GroupMember,
 ) -> Admission {
-    let subnet = member.subnet.as_ref().and_then(|id| index.inventory.subnets.get(id)?.block);
+    // An account shows the interface's address, and a plan or state only its subnet.
+    let address = member.addresses.first().copied().map(IpNet::from);
+    let subnet = address.or_else(|| index.inventory.subnets.get(member.subnet.as_ref()?)?.block);
     let sources = &rule.form.remotes;
     let is_single_host = |block: &IpNet| block.prefix_len() == block.max_prefix_len();
     let is_private_range = |block: &IpNet| !is_public(block) && !is_single_host(block);

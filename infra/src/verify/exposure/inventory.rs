@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use packets::{TCP, UDP};
 
 use crate::resource::{Kind, RouteTarget, SecurityGroupRule};
 use crate::verify::finding::{FindingSubject, SourceLocation};
@@ -35,7 +36,7 @@ pub struct Inventory {
     pub has_all_members: bool,
     /// The subnets of the members, by id.
     pub subnets: BTreeMap<String, InventorySubnet>,
-    /// The query for groups or rules that AWS refused.
+    /// The query that AWS refused, and without which no check is conclusive.
     pub refused: Option<UnseenQuery>,
     /// The reason why the input may lack groups or rules.
     pub gap: Option<InputGap>,
@@ -119,6 +120,8 @@ pub struct InventoryGroup {
     pub is_new: bool,
     /// Whether the group belongs to another configuration, so that it may have further rules.
     pub is_foreign: bool,
+    /// Whether the resources that use the group are defined where its rules are, out of sight.
+    pub has_hidden_members: bool,
     /// Further words by which a `denied` row names the group, such as its name before a plan.
     pub aliases: Vec<String>,
     /// The addresses of the rules whose peers are sensitive.
@@ -253,7 +256,8 @@ pub(crate) struct TemplateUser {
     pub(crate) settings: LaunchSettings,
 }
 
-/// The listeners and targets of network load balancers. They refer to each other by id, also across stacks.
+/// The listeners and targets of network load balancers and accelerators.
+/// They refer to each other by id, also across stacks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Forwarding {
     pub(crate) listeners: Vec<Listener>,
@@ -262,7 +266,7 @@ pub struct Forwarding {
     /// Each id, name or address through which a listener or a registration may name a member, with the member's place
     /// and region. Names and private addresses can repeat.
     pub(crate) places: BTreeSet<(String, String, Option<String>)>,
-    /// The load balancers of data sources, by id. They are no members, because the input does not manage them.
+    /// The load balancers that are no members, by id: accelerators, and those of data sources or of an account.
     pub(crate) looked_up_balancers: BTreeMap<String, Vec<GroupMember>>,
     pub(crate) looked_up_target_groups: BTreeMap<String, TargetGroup>,
 }
@@ -281,6 +285,9 @@ pub(crate) fn may_be_same_region(one: Option<&str>, other: Option<&str>) -> bool
     one.zip(other).is_none_or(|(one, other)| one == other)
 }
 
+/// The first and the last port of a range.
+pub(crate) type PortSpan = (u16, u16);
+
 /// One protocol of a listener that forwards connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Listener {
@@ -288,16 +295,43 @@ pub(crate) struct Listener {
     pub(crate) place: String,
     /// The id of its load balancer; empty if that is not known.
     pub(crate) balancer: String,
+    /// Whether it belongs to Global Accelerator, which needs no route or public address in the VPC.
+    pub(crate) is_accelerator: bool,
     pub(crate) protocol: u8,
-    pub(crate) port: Option<u16>,
+    pub(crate) ports: Option<PortSpan>,
     pub(crate) target_groups: Option<Vec<String>>,
+}
+
+impl Listener {
+    /// Returns the IP protocols of a listener's protocol, or none if it is not one of a network load balancer.
+    pub(crate) fn ip_protocols(name: &str) -> &'static [u8] {
+        match name.to_ascii_uppercase().as_str() {
+            "TCP" | "TLS" => &[TCP],
+            "UDP" | "QUIC" => &[UDP],
+            "TCP_UDP" | "TCP_QUIC" => &[TCP, UDP],
+            _ => &[],
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TargetGroup {
-    pub(crate) port: Option<u16>,
+    pub(crate) ports: Option<PortSpan>,
     /// Whether targets see the client's address, rather than the load balancer's.
     pub(crate) preserves_client_address: bool,
+}
+
+impl TargetGroup {
+    /// Unless `preserves` is set, AWS hides the client's address only from addresses behind TCP and TLS.
+    pub(crate) fn new(
+        port: Option<u16>,
+        target_type: Option<&str>,
+        protocol: Option<&str>,
+        preserves: Option<bool>,
+    ) -> Self {
+        let is_proxied = target_type == Some("ip") && matches!(protocol, Some("TCP" | "TLS"));
+        Self { ports: port.map(|port| (port, port)), preserves_client_address: preserves.unwrap_or(!is_proxied) }
+    }
 }
 
 /// A target's membership in a target group.

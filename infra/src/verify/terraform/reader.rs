@@ -22,6 +22,8 @@ pub(super) const INTERNET_GATEWAY: &[&str] = &["aws_internet_gateway"];
 pub(super) const NAT_GATEWAY: &[&str] = &["aws_nat_gateway"];
 pub(super) const GROUP: &[&str] = &["aws_security_group", "aws_default_security_group"];
 
+pub(super) const TAG_ATTRIBUTES: [&str; 2] = ["tags_all", "tags"];
+
 /// The most unknown values that a message lists by name. The rest are only counted.
 const MAX_NAMED_UNKNOWNS: usize = 5;
 /// The deepest nesting of child resources: a rule in a listener in a load balancer.
@@ -147,6 +149,24 @@ impl<'a> ResourceReader<'a> {
     /// Whether the plan's configuration sets an attribute.
     pub(super) fn is_configured(&self, item: &'a TerraformResource, name: &str) -> bool {
         self.resolver.is_configured(item, name)
+    }
+
+    /// Whether a plan creates a resource, or changes anything but its tags and what the provider computes.
+    pub(super) fn changes_more_than_tags(&self, item: &'a TerraformResource) -> bool {
+        let differs = |(name, old): (&String, &Value)| match item.values.get(name) {
+            _ if TAG_ATTRIBUTES.contains(&name.as_str()) => false,
+            Some(new) => new != old,
+            None => self.is_configured(item, name),
+        };
+        item.is_created || self.document.previous(item).is_some_and(|old| old.values.iter().any(differs))
+    }
+
+    /// The ids of all resources of `types` that the configuration of an attribute or block refers to.
+    pub(super) fn mentioned_ids(&self, item: &'a TerraformResource, name: &str, types: &[&str]) -> Vec<String> {
+        let targets = self.resolver.mentioned(item, name, types);
+        let mentioned = targets.items.iter().filter_map(|at| self.document.items.get(*at)).map(resource_id);
+        // Only the source shows what a local or a data source holds.
+        mentioned.chain(self.evaluated_ids(item, &[name]).into_iter().flatten()).collect()
     }
 
     /// Whether a plan omits blocks that the configuration may have. Only the source shows dynamic ones.
@@ -544,7 +564,7 @@ fn unreadable_kind(kind: Kind, what: &BTreeSet<String>) -> UnreadableKinds {
 
 /// Terraform fills `tags_all` from the provider's default tags and the resource's own.
 pub(super) fn tags(item: &TerraformResource) -> Tags {
-    let tags = ["tags_all", "tags"].iter().find_map(|name| item.values.get(*name).and_then(Value::as_object));
+    let tags = TAG_ATTRIBUTES.iter().find_map(|name| item.values.get(*name).and_then(Value::as_object));
     let pairs = tags.into_iter().flatten().filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
     pairs.filter(|(key, _)| !key.starts_with("aws:")).collect()
 }

@@ -272,6 +272,23 @@ impl<'a> ReferenceResolver<'a> {
         Some(ReferenceTargets { is_uncertain: resolved.is_uncertain || resolved.items.is_empty(), ..resolved })
     }
 
+    /// Returns the resources of `types` to which any expression of an attribute or block refers, however deep it is.
+    pub(super) fn mentioned(&self, item: &'a TerraformResource, name: &str, types: &[&str]) -> ReferenceTargets {
+        let mut targets = ReferenceTargets::default();
+        let Some((scope, resource)) = self.configuration_of(item) else { return targets };
+
+        let mut pending = vec![&resource["expressions"][name]];
+        while let Some(node) = pending.pop() {
+            match node {
+                _ if node.get("references").is_some() => targets.add(&self.resolve_expression(scope, node, types)),
+                Value::Array(blocks) => pending.extend(blocks),
+                Value::Object(attributes) => pending.extend(attributes.values()),
+                _ => {}
+            }
+        }
+        targets
+    }
+
     /// Whether the plan's configuration sets an attribute or has a static block of this name.
     pub(super) fn is_configured(&self, item: &'a TerraformResource, name: &str) -> bool {
         self.configuration_of(item).is_some_and(|(_, resource)| resource["expressions"].get(name).is_some())

@@ -56,6 +56,18 @@ impl TerraformTestBed {
         command
     }
 
+    /// Runs Terraform itself in the bed's directory, and returns its output. Panics if it fails.
+    pub(crate) fn run_terraform(&self, line: &str) -> String {
+        let kvctl = self.command("");
+        let environment = kvctl.get_envs().filter_map(|(name, value)| Some((name, value?)));
+        let mut command = Command::new(self.terraform());
+        command.env_clear().envs(environment).current_dir(self.bed.file("")).args(line.split(' '));
+
+        let output = command.output().expect("Terraform starts");
+        assert!(output.status.success(), "terraform {line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("text")
+    }
+
     /// Clears the call log and runs kvctl to completion.
     pub(crate) fn kvctl(&self, line: &str) -> KvctlRun {
         self.bed.proxy.reset(Vec::new(), 0);

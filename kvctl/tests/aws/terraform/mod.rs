@@ -15,6 +15,7 @@ mod locks;
 mod managers;
 mod parity;
 mod policy;
+mod resource_types;
 mod runs;
 mod safeguards;
 mod screens;

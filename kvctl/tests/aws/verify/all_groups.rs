@@ -137,3 +137,94 @@ fn an_allow_list_applies_to_an_account_and_to_a_cluster() {
     }
     assert_eq!([count_denied_rules(&account, 10), count_denied_rules(cluster, 10)], [4, 4]);
 }
+
+/// Creates a public network load balancer that forwards PostgreSQL to a private address. The group at that address
+/// admits only `source`. A second VPC has the same address, in a group that admits the whole VPC.
+fn create_database_behind_balancer(bed: &AwsTestBed, source: &str) {
+    let client = bed.client();
+    let [(vpc, subnets), _] = [("db", source), ("elsewhere", "10.9.0.0/16")].map(|(name, source)| {
+        let vpc = client.ec2("CreateVpc", &[("CidrBlock", "10.9.0.0/16")]).value("vpcId");
+        let subnets = [("10.9.1.0/24", "us-east-1a"), ("10.9.2.0/24", "us-east-1b")].map(|(block, zone)| {
+            let subnet = [("VpcId", vpc.as_str()), ("CidrBlock", block), ("AvailabilityZone", zone)];
+            client.ec2("CreateSubnet", &subnet).value("subnetId")
+        });
+        let named = [("GroupName", name), ("GroupDescription", name), ("VpcId", vpc.as_str())];
+        let group = client.ec2("CreateSecurityGroup", &named).value("groupId");
+        admit(bed, &group, "5432", source);
+        let interface =
+            [("SubnetId", subnets[0].as_str()), ("SecurityGroupId.1", &group), ("PrivateIpAddress", "10.9.1.77")];
+        client.ec2("CreateNetworkInterface", &interface).xml();
+        (vpc, subnets)
+    });
+
+    let gateway = client.ec2("CreateInternetGateway", &[]).value("internetGatewayId");
+    client.ec2("AttachInternetGateway", &[("InternetGatewayId", &gateway), ("VpcId", &vpc)]).xml();
+    let table = client.ec2("CreateRouteTable", &[("VpcId", &vpc)]).value("routeTableId");
+    client.ec2("AssociateRouteTable", &[("RouteTableId", &table), ("SubnetId", &subnets[0])]).xml();
+    let route = [("RouteTableId", table.as_str()), ("DestinationCidrBlock", "0.0.0.0/0"), ("GatewayId", &gateway)];
+    client.ec2("CreateRoute", &route).xml();
+
+    let balancer =
+        [("Name", "front"), ("Type", "network"), ("Subnets.member.1", &subnets[0]), ("Subnets.member.2", &subnets[1])];
+    let balancer = client.elb("CreateLoadBalancer", &balancer).value("LoadBalancerArn");
+    let targets = [("Name", "db"), ("Protocol", "TCP"), ("Port", "5432"), ("VpcId", &vpc), ("TargetType", "ip")];
+    let targets = client.elb("CreateTargetGroup", &targets).value("TargetGroupArn");
+    let target =
+        [("TargetGroupArn", targets.as_str()), ("Targets.member.1.Id", "10.9.1.77"), ("Targets.member.1.Port", "5432")];
+    client.elb("RegisterTargets", &target).xml();
+    let listener = [
+        ("LoadBalancerArn", balancer.as_str()),
+        ("Protocol", "TCP"),
+        ("Port", "15432"),
+        ("DefaultActions.member.1.Type", "forward"),
+        ("DefaultActions.member.1.TargetGroupArn", &targets),
+    ];
+    client.elb("CreateListener", &listener).xml();
+}
+
+#[test]
+fn database_behind_a_public_network_load_balancer_is_found_in_an_account() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let denying = |action| bed.kvctl_with(LIVE, vec![deny_rule(action, "AccessDenied")], 0);
+    let without_balancer = denying("DescribeLoadBalancers");
+    assert!(without_balancer.exits(0).stderr.contains("DescribeLoadBalancers was denied"), "{without_balancer}");
+
+    create_database_behind_balancer(&bed, "10.9.0.0/16");
+    let report = parse_report(bed.kvctl_with(&format!("{LIVE} -o json"), Vec::new(), 0).exits(10));
+    assert_eq!(finding_ids(&report), ["KV-OPEN-002"]);
+    let finding = &report["findings"][0];
+    assert_eq!((&finding["resource"]["name"], &finding["severity"]), (&"db".into(), &"critical".into()));
+    assert!(finding["summary"].to_string().contains("through the listener front:15432"), "{finding}");
+
+    for action in [
+        "DescribeLoadBalancers",
+        "DescribeListeners",
+        "DescribeTargetGroups",
+        "DescribeTargetGroupAttributes",
+        "DescribeTargetHealth",
+        "DescribeNetworkInterfaces",
+    ] {
+        assert!(denying(action).exits(11).stdout.contains(action), "{action}");
+    }
+
+    bed.clear();
+    create_database_behind_balancer(&bed, "10.8.0.0/16");
+    bed.kvctl_with(LIVE, Vec::new(), 0).exits(0);
+}
+
+#[test]
+fn unknown_severity_counts_as_the_worst() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let unused = bed.client().ec2("CreateSecurityGroup", &[("GroupName", "unused"), ("GroupDescription", "unused")]);
+    admit(&bed, &unused.value("groupId"), "5432", "0.0.0.0/0");
+
+    let line = format!("{LIVE} --fail-on critical");
+    bed.kvctl(&line).exits(0);
+    let denied = || vec![deny_rule("DescribeNetworkInterfaces", "UnauthorizedOperation")];
+    let unknown = bed.kvctl_with(&line, denied(), 0);
+    assert!(unknown.exits(11).stderr.contains("1 finding may be critical"), "{unknown}");
+
+    let policy = "waivers: [{check: KV-OPEN-002, resource: unused, reason: reviewed, until: 2999-01-01}]";
+    std::fs::write(bed.file("policy.yaml"), policy).expect("written");
+    bed.kvctl_with(&format!("{line} -f policy.yaml"), denied(), 0).exits(0);
+}

@@ -22,7 +22,7 @@ const DESCRIBE: &str = "elasticloadbalancing:DescribeListeners";
 /// The default action's status, unless the specification sets one.
 const NOT_FOUND: u16 = 404;
 
-async fn list_by_load_balancer(
+pub(crate) async fn list_by_load_balancer(
     clients: &AwsClients,
     load_balancer: &str,
 ) -> Result<Vec<types::Listener>, CloudFailure> {

@@ -39,6 +39,12 @@ async fn find_by_name(clients: &AwsClients, name: &str) -> Result<Vec<types::Loa
     empty_if_not_found(clients.read(DESCRIBE, call).await.map(|response| response.load_balancers.unwrap_or_default()))
 }
 
+/// Lists the load balancers of the region.
+pub(crate) async fn list(clients: &AwsClients) -> Result<Vec<types::LoadBalancer>, CloudFailure> {
+    let page = |marker| clients.elb.describe_load_balancers().set_marker(marker).send();
+    clients.pages(DESCRIBE, page, |response| (response.load_balancers, response.next_marker)).await
+}
+
 /// Returns a load balancer's DNS name, or `None` if it does not exist.
 pub(crate) async fn read_dns_name(clients: &AwsClients, name: &str) -> Result<Option<String>, CloudFailure> {
     Ok(find_by_name(clients, name).await?.into_iter().find_map(|balancer| balancer.dns_name))

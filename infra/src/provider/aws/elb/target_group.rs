@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use std::str::FromStr;
+
 use aws_sdk_elasticloadbalancingv2::types::{self, Matcher, ProtocolEnum, TargetGroupAttribute, TargetTypeEnum};
 
 use super::balancer::{elb_tags, filter_owned, read_tags, repair_tags, to_i32};
@@ -98,11 +100,20 @@ pub(crate) async fn read_owner_and_dependents(
     Ok((cluster, balancers))
 }
 
-async fn read_deregistration_delay(clients: &AwsClients, arn: &str) -> Result<u32, CloudFailure> {
+/// Returns `None` if the target group lacks the attribute, or its value does not parse.
+pub(crate) async fn read_attribute<T: FromStr>(
+    clients: &AwsClients,
+    arn: &str,
+    key: &str,
+) -> Result<Option<T>, CloudFailure> {
     let call = || clients.elb.describe_target_group_attributes().target_group_arn(arn).send();
     let response = clients.read("elasticloadbalancing:DescribeTargetGroupAttributes", call).await?;
-    let attribute = response.attributes().iter().find(|attribute| attribute.key() == Some(DELAY_ATTRIBUTE));
-    Ok(attribute.and_then(|attribute| attribute.value()?.parse().ok()).unwrap_or(DEFAULT_DELAY))
+    let attribute = response.attributes().iter().find(|attribute| attribute.key() == Some(key));
+    Ok(attribute.and_then(|attribute| attribute.value()?.parse().ok()))
+}
+
+async fn read_deregistration_delay(clients: &AwsClients, arn: &str) -> Result<u32, CloudFailure> {
+    Ok(read_attribute(clients, arn, DELAY_ATTRIBUTE).await?.unwrap_or(DEFAULT_DELAY))
 }
 
 fn to_observed(group: &types::TargetGroup, deregistration_delay_seconds: u32, tags: Tags) -> Option<ObservedResource> {

@@ -1,14 +1,15 @@
-//! Reads every security group of a region, with the interfaces, routes and network ACLs around them.
+//! Reads every security group of a region, with the interfaces, routes, network ACLs and listeners around them.
 //!
 //! A denied query is never treated as an empty result. Without groups or rules, all checks are inconclusive; without
-//! the rest, only reachability is.
+//! the rest, only reachability is. A public network load balancer that cannot be followed makes the result unknown too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_ec2::types::{NetworkAcl, RouteTable, SecurityGroup};
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join4};
 
 use super::super::operation::MAX_FILTER_VALUES;
+use super::listeners::{self, is_public_network_balancer};
 use super::{interfaces, neighbours, prefix_lists, record_if_denied};
 use crate::provider::CloudFailure;
 use crate::provider::aws::client::clients::AwsClients;
@@ -19,7 +20,7 @@ use crate::resource::{Direction, Peer, RouteTarget, Spec};
 use crate::verify::exposure::inventory::{GroupMember, Inventory, InventoryGroup, InventorySubnet};
 use crate::verify::snapshot::{Interface, SnapshotAclEntry, SnapshotQuery, UnseenQuery};
 
-/// Reads the region. The second value lists the refused queries about prefix lists, interfaces, routes and ACLs.
+/// Reads the region. The second value lists the refused queries about anything but groups and rules.
 ///
 /// # Errors
 /// A call failed for another reason than a missing permission.
@@ -41,18 +42,37 @@ pub async fn read_group_inventory(clients: &AwsClients) -> Result<(Inventory, Ve
         inventory.prefix_lists.extend(entries.unwrap_or_default());
     }
 
-    let (interfaces, tables, acls) =
-        join3(all_interfaces(clients, &vpcs), route_table::list(clients, &[]), network_acl::describe(clients, &[]))
-            .await;
+    let (interfaces, tables, acls, forwarding) = join4(
+        all_interfaces(clients, &vpcs),
+        route_table::list(clients, &[]),
+        network_acl::describe(clients, &[]),
+        listeners::read_public(clients),
+    )
+    .await;
     let interfaces = record_if_denied(SnapshotQuery::Interfaces, interfaces, &mut unseen)?;
     let tables = record_if_denied(SnapshotQuery::Neighbours, tables, &mut unseen)?.unwrap_or_default();
     let acls = record_if_denied(SnapshotQuery::Neighbours, acls, &mut unseen)?.unwrap_or_default();
+    let forwarding = record_if_denied(SnapshotQuery::TargetGroups, forwarding, &mut unseen)?;
+
+    let missing_half = match (&interfaces, &forwarding) {
+        (Some(interfaces), None) if interfaces.iter().any(is_public_network_balancer) => {
+            Some(SnapshotQuery::TargetGroups)
+        }
+        (None, Some(forwarding)) if !forwarding.listeners.is_empty() => Some(SnapshotQuery::Interfaces),
+        _ => None,
+    };
+    inventory.refused = unseen.iter().find(|denied| Some(denied.query) == missing_half).cloned();
 
     inventory.has_all_members = interfaces.is_some();
-    for interface in interfaces.into_iter().flatten() {
+    let interfaces = interfaces.unwrap_or_default();
+    inventory.forwarding = forwarding.unwrap_or_default();
+    for interface in &interfaces {
         let id = interface.subnet.clone();
         inventory.subnets.entry(id).or_insert_with(|| to_inventory_subnet(&interface.subnet, &tables, &acls));
-        inventory.members.push(to_group_member(interface));
+        let member = to_group_member(interface);
+        let vpc = acl_of(&interface.subnet, &acls).and_then(NetworkAcl::vpc_id);
+        listeners::add_interface(&mut inventory.forwarding, interface, &member, vpc);
+        inventory.members.push(member);
     }
     Ok((inventory, unseen))
 }
@@ -108,22 +128,22 @@ async fn all_interfaces(clients: &AwsClients, vpcs: &[String]) -> Result<Vec<Int
 }
 
 /// Converts an interface to a member of its groups, which is identified by its instance if it has one.
-fn to_group_member(interface: Interface) -> GroupMember {
+fn to_group_member(interface: &Interface) -> GroupMember {
     let is_public_ipv6 =
         |address: &std::net::IpAddr| matches!(address, std::net::IpAddr::V6(v6) if !v6.is_unique_local());
     GroupMember {
-        place: interface.instance.unwrap_or(interface.id),
-        groups: Some(interface.groups),
-        subnet: Some(interface.subnet),
+        place: interface.instance.as_ref().unwrap_or(&interface.id).clone(),
+        groups: Some(interface.groups.clone()),
+        subnet: Some(interface.subnet.clone()),
         has_public_ipv4: Some(interface.public.is_some()),
         has_public_ipv6: Some(interface.addresses.iter().any(is_public_ipv6)),
-        addresses: interface.addresses,
+        addresses: interface.addresses.clone(),
     }
 }
 
 /// Returns a subnet's routes and ACL. Every subnet has an ACL, which identifies its VPC and thus its main route table.
 fn to_inventory_subnet(id: &str, tables: &[RouteTable], acls: &[NetworkAcl]) -> InventorySubnet {
-    let acl = acls.iter().find(|acl| acl.associations().iter().any(|link| link.subnet_id() == Some(id)));
+    let acl = acl_of(id, acls);
     let associated_table =
         tables.iter().find(|table| table.associations().iter().any(|link| link.subnet_id() == Some(id)));
     let main_table = || {
@@ -132,6 +152,10 @@ fn to_inventory_subnet(id: &str, tables: &[RouteTable], acls: &[NetworkAcl]) -> 
     };
     let table = associated_table.or_else(main_table);
     InventorySubnet { block: None, routes: table.and_then(id_and_routes), acl: acl.and_then(id_and_entries) }
+}
+
+fn acl_of<'a>(subnet: &str, acls: &'a [NetworkAcl]) -> Option<&'a NetworkAcl> {
+    acls.iter().find(|acl| acl.associations().iter().any(|link| link.subnet_id() == Some(subnet)))
 }
 
 fn id_and_routes(table: &RouteTable) -> Option<(String, BTreeMap<String, RouteTarget>)> {

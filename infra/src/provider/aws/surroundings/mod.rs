@@ -8,6 +8,7 @@ mod all_groups;
 mod buckets;
 mod groups;
 mod interfaces;
+mod listeners;
 mod neighbours;
 mod prefix_lists;
 mod target_groups;

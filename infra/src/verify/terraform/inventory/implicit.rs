@@ -1,7 +1,7 @@
 //! Reads the security groups that AWS creates for a resource, and that no Terraform rule describes.
 //!
-//! Such a group gets the address of its resource. Resources that define groups in a form that is not parsed, such as a
-//! CloudFormation template, become groups with unknown rules.
+//! Such a group gets the address of its resource. Resources that open ports in a form that is not parsed, such as a
+//! CloudFormation template or Lightsail's firewall, become groups with unknown rules.
 
 use serde_json::Value;
 
@@ -12,6 +12,7 @@ use crate::verify::terraform::reader::{GROUP, ResourceReader};
 
 const SSH: i32 = 22;
 const RDP: i32 = 3389;
+const LIGHTSAIL_PORTS: &str = "aws_lightsail_instance_public_ports";
 const EVERYONE: &str = "0.0.0.0/0";
 
 /// A TCP rule that AWS adds because of one attribute.
@@ -29,8 +30,9 @@ pub(super) fn read<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource)
     let ImplicitRule { attribute, ports, source } = match item.kind.as_str() {
         "aws_eks_node_group" => node_group_rule(reader, item)?,
         "aws_elastic_beanstalk_environment" => beanstalk_rule(item)?,
-        _ if has_unread_rules(item) => {
-            return Some(InventoryGroup { unknown: vec![format!("the rules in {address}")], ..group });
+        _ if has_unread_rules(reader, item) => {
+            let unknown = vec![format!("the rules in {address}")];
+            return Some(InventoryGroup { unknown, has_hidden_members: true, ..group });
         }
         _ => return None,
     };
@@ -125,31 +127,50 @@ fn launch_option<'a>(item: &'a TerraformResource, name: &str) -> Option<&'a Valu
     settings.iter().find(is_match).map(|setting| &setting["value"]).filter(|value| value.as_str() != Some(""))
 }
 
-/// Whether a resource defines inbound rules in a form that is not parsed.
-fn has_unread_rules(item: &TerraformResource) -> bool {
-    let names_groups = |attribute| {
-        // Two longer names add no inbound rules: the parameter type `SecurityGroup::Id`, and `SecurityGroupEgress`.
-        let mut mentions = item.text(attribute).unwrap_or_default().split("AWS::EC2::SecurityGroup").skip(1);
-        mentions.any(|rest| !rest.starts_with("::") && !rest.starts_with("Egress"))
-    };
+/// Whether a resource opens ports in a form that is not parsed, or that the document does not show.
+fn has_unread_rules<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> bool {
     match item.kind.as_str() {
-        "awscc_ec2_security_group" | "awscc_ec2_security_group_ingress" => true,
+        "awscc_ec2_security_group"
+        | "awscc_ec2_security_group_ingress"
+        | "aws_serverlessapplicationrepository_cloudformation_stack"
+        | "aws_servicecatalog_provisioned_product"
+        | LIGHTSAIL_PORTS => true,
         "aws_cloudformation_stack" | "aws_cloudformation_stack_set" => {
-            // A template behind a URL is not counted here, because `is_unchecked` reports it.
-            let is_inline = item.values.get("template_url") == Some(&Value::Null);
-            let is_unknown = item.unknown["template_body"] == true;
-            names_groups("template_body") || (is_inline && is_unknown)
+            // The provider stores the template that it last fetched from the URL, and an update fetches it again.
+            let is_outdated = item.text("template_url").is_some() && reader.changes_more_than_tags(item);
+            is_outdated || item.text("template_body").is_none_or(may_open_ports)
         }
-        "aws_cloudcontrolapi_resource" => names_groups("type_name"),
+        "aws_cloudcontrolapi_resource" => item.text("type_name").is_some_and(may_open_ports),
+        // A new instance has SSH and HTTP open, until a list of ports replaces them.
+        "aws_lightsail_instance" => {
+            !reader.document().items.iter().any(|ports| {
+                ports.kind == LIGHTSAIL_PORTS && ports.values.get("instance_name") == item.values.get("name")
+            })
+        }
+        "aws_lightsail_database" => {
+            item.flag("publicly_accessible").unwrap_or_else(|| reader.is_unknown_and_set(item, "publicly_accessible"))
+        }
+        "aws_gamelift_fleet" => {
+            const PORTS: &str = "ec2_inbound_permission";
+            item.values.get(PORTS).is_some_and(|blocks| blocks.get(0).is_some())
+                || reader.has_unknown_blocks(item, PORTS)
+        }
         _ => false,
     }
 }
 
-/// Whether a resource may open ports in a way that the document does not show, or without a security group.
+/// Whether a CloudFormation template names a type that opens ports, or another template.
+fn may_open_ports(template: &str) -> bool {
+    const OUT_OF_SIGHT: [&str; 4] =
+        ["AWS::CloudFormation::Stack", "AWS::Serverless::Application", "AWS::Include", "AWS::Lightsail::Instance"];
+
+    // Two longer names add no inbound rules: the parameter type `SecurityGroup::Id`, and `SecurityGroupEgress`.
+    let mut mentions = template.split("AWS::EC2::SecurityGroup").skip(1);
+    mentions.any(|rest| !rest.starts_with("::") && !rest.starts_with("Egress"))
+        || OUT_OF_SIGHT.iter().any(|name| template.contains(name))
+}
+
+/// Whether AWS creates groups for a resource, or adds rules to them, for the traffic of the service itself.
 pub(super) fn is_unchecked(item: &TerraformResource) -> bool {
-    match item.kind.as_str() {
-        "aws_cloudformation_stack" | "aws_cloudformation_stack_set" => item.text("template_body").is_none(),
-        kind => ["aws_lightsail_instance", "aws_emr_cluster", "aws_gamelift_fleet", "aws_directory_service_directory"]
-            .contains(&kind),
-    }
+    matches!(item.kind.as_str(), "aws_emr_cluster" | "aws_directory_service_directory")
 }

@@ -5,10 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use packets::{TCP, UDP};
 use serde_json::Value;
 
+use super::accelerators::{self, CUSTOM_ENDPOINT_GROUP, ENDPOINT_GROUP};
 use super::namesakes::region_of;
+use super::subnets::SUBNETS;
 use crate::verify::exposure::inventory::{Forwarding, GroupMember, Listener, TargetGroup, TargetRegistration};
 use crate::verify::terraform::document::{TerraformResource, has_mark};
 use crate::verify::terraform::reader::{ResourceReader, value_at_path};
@@ -16,14 +17,16 @@ use crate::verify::terraform::reader::{ResourceReader, value_at_path};
 const BALANCERS: &[&str] = &["aws_lb", "aws_alb"];
 const TARGET_GROUPS: &[&str] = &["aws_lb_target_group", "aws_alb_target_group"];
 const SCALING_GROUP: &str = "aws_autoscaling_group";
-const TARGETS: &[&str] = &["aws_instance", "aws_network_interface", "aws_lb", "aws_alb"];
+pub(super) const TARGETS: &[&str] = &["aws_instance", "aws_network_interface", "aws_lb", "aws_alb"];
 
 /// Reads what the document forwards, and adds a member for each listener that stands for its unknown targets.
 pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) -> Forwarding {
     let mut forwarding = Forwarding::default();
     let member_addresses: BTreeSet<&String> = members.iter().map(|member| &member.place).collect();
+    let has_custom_routing = reader.document().items.iter().any(|item| item.kind == CUSTOM_ENDPOINT_GROUP);
     for item in &reader.document().items {
         match item.kind.as_str() {
+            ENDPOINT_GROUP | CUSTOM_ENDPOINT_GROUP => accelerators::read(reader, item, &mut forwarding),
             "aws_lb_listener" | "aws_alb_listener" => forwarding.listeners.extend(listeners(reader, item)),
             kind if TARGET_GROUPS.contains(&kind) => {
                 forwarding.target_groups.insert(reader.id(item), target_group(item));
@@ -34,7 +37,13 @@ pub(super) fn read(reader: &ResourceReader<'_>, members: &mut Vec<GroupMember>) 
         // Listeners and registrations may name a member by its name, private IP, id or Terraform address.
         if member_addresses.contains(&item.address) {
             let alias = item.text(if item.kind == SCALING_GROUP { "name" } else { "private_ip" });
-            for identifier in alias.map(str::to_owned).into_iter().chain([reader.id(item), item.address.clone()]) {
+            let mut identifiers = vec![reader.id(item), item.address.clone()];
+            identifiers.extend(alias.map(str::to_owned));
+            // A custom routing accelerator names the instances of a subnet by that subnet.
+            if has_custom_routing && item.kind == "aws_instance" {
+                identifiers.extend(reader.single_id(item, "subnet_id", SUBNETS));
+            }
+            for identifier in identifiers {
                 forwarding.places.insert((identifier, item.address.clone(), region_of(item).map(str::to_owned)));
             }
         }
@@ -69,7 +78,7 @@ pub(super) fn port_at(item: &TerraformResource, path: &[&str]) -> Option<u16> {
 }
 
 /// The indexes of the blocks at a path, as steps of a longer path.
-fn block_indexes(item: &TerraformResource, path: &[&str]) -> Vec<String> {
+pub(super) fn block_indexes(item: &TerraformResource, path: &[&str]) -> Vec<String> {
     let count = value_at_path(item, path).and_then(Value::as_array).map_or(0, Vec::len);
     (0..count).map(|index| index.to_string()).collect()
 }
@@ -77,19 +86,18 @@ fn block_indexes(item: &TerraformResource, path: &[&str]) -> Vec<String> {
 /// Returns one listener for each IP protocol that the resource accepts. There are none if its protocol, such as HTTP,
 /// is not one of a network load balancer.
 fn listeners<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -> Vec<Listener> {
-    let protocols: &[u8] = match item.text("protocol").unwrap_or_default().to_ascii_uppercase().as_str() {
-        "TCP" | "TLS" => &[TCP],
-        "UDP" | "QUIC" => &[UDP],
-        "TCP_UDP" | "TCP_QUIC" => &[TCP, UDP],
-        _ => return Vec::new(),
-    };
+    let protocols = Listener::ip_protocols(item.text("protocol").unwrap_or_default());
+    if protocols.is_empty() {
+        return Vec::new();
+    }
     let balancer = reader.single_id(item, "load_balancer_arn", BALANCERS).unwrap_or_default();
 
     let listener = |&protocol| Listener {
         place: item.address.clone(),
         balancer: balancer.clone(),
+        is_accelerator: false,
         protocol,
-        port: port_at(item, &["port"]),
+        ports: port_at(item, &["port"]).map(|port| (port, port)),
         target_groups: forwarded_groups(reader, item),
     };
     protocols.iter().map(listener).collect()
@@ -108,10 +116,9 @@ fn forwarded_groups<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource
 }
 
 fn target_group(item: &TerraformResource) -> TargetGroup {
-    // The provider holds the flag as a string. AWS's default is off only for addresses behind TCP and TLS.
-    let chosen = item.text("preserve_client_ip").and_then(|flag| flag.parse().ok());
-    let is_proxied = item.text("target_type") == Some("ip") && matches!(item.text("protocol"), Some("TCP" | "TLS"));
-    TargetGroup { port: port_at(item, &["port"]), preserves_client_address: chosen.unwrap_or(!is_proxied) }
+    // The provider holds the flag as a string.
+    let preserves = item.text("preserve_client_ip").and_then(|flag| flag.parse().ok());
+    TargetGroup::new(port_at(item, &["port"]), item.text("target_type"), item.text("protocol"), preserves)
 }
 
 /// The targets that a resource registers, which may be the resource itself.
@@ -119,7 +126,9 @@ fn registrations<'a>(reader: &ResourceReader<'a>, item: &'a TerraformResource) -
     let mut registered = Vec::new();
     let mut register = |group_path: &[&str], target: Option<String>, own_port: Option<u16>| {
         for target_group in reader.ids_at(item, group_path, TARGET_GROUPS).into_iter().flatten() {
-            let region = region_of(item).map(str::to_owned);
+            // AWS requires the zone `all` for an address outside the VPC, which may be in any region.
+            let is_outside_vpc = item.text("availability_zone") == Some("all");
+            let region = region_of(item).filter(|_| !is_outside_vpc).map(str::to_owned);
             registered.push(TargetRegistration { target_group, target: target.clone(), region, own_port });
         }
     };

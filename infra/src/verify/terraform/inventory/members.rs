@@ -1,8 +1,7 @@
 //! Reads the resources that use security groups, with their subnets and whether they have public addresses.
 //!
-//! Instances, interfaces and load balancers have their own readers. Other types are read by the attribute names that
-//! the AWS provider uses throughout. They may also use any other group, unless they are known to have no interfaces, so
-//! no packet is reported as stopped when it might arrive there.
+//! The table in `resource_types` says where each type has these. A resource of a type that it lacks may use any group,
+//! so no packet is reported as stopped when it might arrive there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,16 +10,15 @@ use serde_json::Value;
 
 use super::addressing::{INTERFACE_OWNERS, PublicAddressing};
 use super::namesakes::{self, are_apart, region_of};
+use super::resource_types::{ResourceType, is_unclassified, row_of};
 use super::subnets::SUBNETS;
+use super::unclassified;
 use crate::verify::exposure::inventory::{
     Addressing, GroupMember, LaunchSettings, LaunchTemplate, Launches, TemplateUser,
 };
 use crate::verify::terraform::document::{TerraformResource, has_mark};
 use crate::verify::terraform::reader::{GROUP, ResourceReader, value_at_path};
 
-const GROUP_ATTRIBUTES: &[&str] = &["vpc_security_group_ids", "security_groups", "security_group_ids"];
-const SUBNET_ATTRIBUTES: &[&str] = &["subnets", "subnet_ids", "subnet_id", "vpc_zone_identifier"];
-const PUBLIC_ATTRIBUTES: &[&str] = &["publicly_accessible", "assign_public_ip", "associate_public_ip_address"];
 const IPV6_ATTRIBUTES: &[&str] = &["ipv6_address_count", "ipv6_addresses", "ipv6_prefix_count", "ipv6_prefixes"];
 const LAUNCH_TEMPLATE: &str = "aws_launch_template";
 const LAUNCH_CONFIGURATION: &str = "aws_launch_configuration";
@@ -35,53 +33,7 @@ const TEMPLATE_ATTRIBUTES: [&str; 4] = ["id", "name", "launch_template_id", "lau
 /// Prefixes of the resource types whose `port` is that of a database or a cache.
 const DATABASES: &[&str] =
     &["aws_db_instance", "aws_rds_", "aws_docdb_", "aws_neptune_", "aws_redshift", "aws_elasticache_", "aws_memorydb_"];
-/// The attributes that name a database's subnet group, each with the group's type.
-const SUBNET_GROUPS: [(&str, &str); 2] =
-    [("db_subnet_group_name", "aws_db_subnet_group"), ("cluster_subnet_group_name", "aws_redshift_subnet_group")];
 const GROUP_ATTACHMENT: &str = "aws_network_interface_sg_attachment";
-
-/// Prefixes of resource types that neither have network interfaces nor assign groups to any.
-const WITHOUT_INTERFACES: &[&str] = &[
-    "aws_acm_",
-    "aws_cloudwatch_log_",
-    "aws_cloudwatch_metric_",
-    "aws_db_option_group",
-    "aws_db_parameter_group",
-    "aws_db_subnet_group",
-    "aws_default_",
-    "aws_dynamodb_",
-    "aws_ebs_",
-    "aws_ec2_managed_prefix_list",
-    "aws_ecr_",
-    "aws_egress_only_",
-    "aws_eip",
-    "aws_flow_log",
-    "aws_iam_",
-    "aws_internet_gateway",
-    "aws_key_pair",
-    "aws_kms_",
-    "aws_lb_",
-    "aws_main_route_table",
-    "aws_nat_gateway",
-    "aws_network_acl",
-    "aws_route53_record",
-    "aws_route53_zone",
-    "aws_route_table",
-    "aws_s3_",
-    "aws_secretsmanager_",
-    "aws_security_group",
-    "aws_sns_",
-    "aws_sqs_",
-    "aws_ssm_parameter",
-    "aws_subnet",
-    "aws_volume_attachment",
-    "aws_vpc_dhcp_",
-    "aws_vpc_ip",
-    "aws_vpc_security_group_",
-    "random_",
-    "time_",
-    "tls_",
-];
 
 struct MemberReader<'r, 'a> {
     reader: &'r ResourceReader<'a>,
@@ -103,16 +55,8 @@ pub(super) fn read(reader: &ResourceReader<'_>) -> Vec<GroupMember> {
                 members.extend(member_reader.instance(item));
             }
             "aws_lb" | "aws_alb" | "aws_elb" => members.extend(member_reader.load_balancer(item)),
-            "aws_db_instance" => members.extend(member_reader.by_attribute_names(item)),
             LAUNCH_TEMPLATE | LAUNCH_CONFIGURATION if all_templates_resolved => members.push(unknown_member(item)),
-            // These types have no interfaces of their own. Attachments are applied below, once all members exist.
-            "aws_vpc" | "aws_route" | GROUP_ATTACHMENT => {}
-            kind if WITHOUT_INTERFACES.iter().any(|prefix| kind.starts_with(prefix)) => {}
-            _ => {
-                members.extend(member_reader.by_attribute_names(item));
-                // Any other type may also use groups in ways that are not read.
-                members.push(unknown_member(item));
-            }
+            _ => members.extend(member_reader.other_resource(item)),
         }
     }
     for attachment in items.iter().filter(|item| item.kind == GROUP_ATTACHMENT) {
@@ -166,8 +110,7 @@ pub(super) fn database_ports(reader: &ResourceReader<'_>) -> BTreeMap<String, Op
 
 /// The attribute through which a plan most likely exposes a member: one that it changes.
 pub(super) fn changed_attribute(item: &TerraformResource, before: &TerraformResource) -> Option<&'static str> {
-    let mut names = [GROUP_ATTRIBUTES, PUBLIC_ATTRIBUTES, &["internal"], SUBNET_ATTRIBUTES].into_iter().flatten();
-    names.find(|name| item.values.get(**name) != before.values.get(**name)).copied()
+    row_of(item)?.deciding_attributes().find(|name| item.values.get(*name) != before.values.get(*name))
 }
 
 fn unknown_member(item: &TerraformResource) -> GroupMember {
@@ -181,43 +124,19 @@ pub(super) fn in_subnets(member: GroupMember, subnets: Option<Vec<String>>) -> V
     }
 }
 
-/// Returns the paths at which a resource has an attribute of `names`, either with a value or marked as unknown. It
-/// searches the top level and the first nested block of each type.
-fn attribute_paths<'i>(item: &'i TerraformResource, names: &[&'i str]) -> Vec<Vec<&'i str>> {
-    let mut paths = Vec::new();
-    for &name in names {
-        if item.values.contains_key(name) || has_mark(&item.unknown[name]) {
-            paths.push(vec![name]);
-        }
-        for (block, values) in &item.values {
-            if values[0].get(name).is_some() || has_mark(&item.unknown[block][0][name]) {
-                paths.push(vec![block.as_str(), "0", name]);
-            }
-        }
-    }
-    paths
-}
-
-/// Whether a resource asks for a public address. Launch templates hold the flag as a string.
-fn requested_addressing(item: &TerraformResource) -> Addressing {
-    let flag = attribute_paths(item, PUBLIC_ATTRIBUTES).iter().find_map(|path| match value_at_path(item, path)? {
-        Value::String(text) => text.parse::<bool>().ok(),
-        other => other.as_bool(),
-    });
-    flag.map_or(Addressing::Unknown, Addressing::public_if)
-}
-
 /// Whether the instances of a launch template get an IPv6 address, given what they have without the template.
 fn ipv6_with_template(template: Option<&TerraformResource>, otherwise: Addressing) -> Addressing {
     let Some(template) = template else { return otherwise };
 
     let mut result = otherwise;
-    for path in attribute_paths(template, IPV6_ATTRIBUTES) {
-        match value_at_path(template, &path) {
+    for name in IPV6_ATTRIBUTES {
+        match value_at_path(template, &["network_interfaces", "0", name]) {
             Some(Value::Number(count)) if count.as_u64() != Some(0) => return Addressing::Public,
             Some(Value::Array(addresses)) if !addresses.is_empty() => return Addressing::Public,
             // The value is known only after the apply, and may then ask for an address.
-            None if result == Addressing::Private => result = Addressing::Unknown,
+            None if has_mark(&template.unknown["network_interfaces"][0][name]) && result == Addressing::Private => {
+                result = Addressing::Unknown;
+            }
             _ => {}
         }
     }
@@ -261,7 +180,7 @@ impl<'a> MemberReader<'_, 'a> {
 
         let mut subnet = self.reader.single_id(item, "subnet_id", SUBNETS);
         if subnet.is_none() && !self.reader.is_configured(item, "subnet_id") {
-            subnet = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS)?.pop());
+            subnet = template.and_then(|template| self.subnets(template)?.pop());
         }
 
         let ipv4 = self.ipv4_addressing(item, template, subnet.as_deref());
@@ -294,21 +213,16 @@ impl<'a> MemberReader<'_, 'a> {
     ) -> Addressing {
         // A separate interface gets a public IPv4 address only from an Elastic IP.
         if item.kind == "aws_network_interface" {
-            self.addressing.with_elastic_ips(item, Addressing::Private)
-        } else if template.is_some_and(|template| self.may_request_public_address(template)) {
-            self.addressing.with_elastic_ips(item, Addressing::Unknown)
-        } else {
-            let requested = template.map_or(Addressing::Unknown, requested_addressing);
-            self.addressing.instance_ipv4(item, subnet, requested)
+            return self.addressing.with_elastic_ips(item, Addressing::Private);
+        }
+        match template.and_then(|template| self.requested_addressing(template)) {
+            Some(Addressing::Unknown) => self.addressing.with_elastic_ips(item, Addressing::Unknown),
+            requested => self.addressing.instance_ipv4(item, subnet, requested.unwrap_or(Addressing::Unknown)),
         }
     }
 
     fn load_balancer(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
-        let ipv4 = if self.reader.is_unknown_and_set(item, "internal") {
-            Addressing::Unknown
-        } else {
-            Addressing::public_if(item.flag("internal") != Some(true))
-        };
+        let ipv4 = self.requested_addressing(item).unwrap_or(Addressing::Unknown);
         let is_dual_stack = item.text("ip_address_type").is_some_and(|kind| kind != "ipv4");
         // `internal` applies to both address families.
         let ipv6 = if is_dual_stack { ipv4 } else { Addressing::Private };
@@ -319,7 +233,7 @@ impl<'a> MemberReader<'_, 'a> {
             has_public_ipv6: ipv6.is_public(),
             ..unknown_member(item)
         };
-        let mut members = in_subnets(member, self.ids(item, SUBNET_ATTRIBUTES, SUBNETS));
+        let mut members = in_subnets(member, self.subnets(item));
         // A network load balancer may also forward packets to private targets that another stack registers.
         if item.text("load_balancer_type") == Some("network") && ipv4 != Addressing::Private {
             members.push(unknown_member(item));
@@ -328,15 +242,32 @@ impl<'a> MemberReader<'_, 'a> {
     }
 
     /// Reads a resource of any other type, once for each launch template and database cluster that it may have.
-    fn by_attribute_names(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
-        let clusters = match cluster_type(item) {
-            Some(kind) => self.named(item, &["cluster_identifier"], kind),
+    fn other_resource(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
+        let Some(row) = row_of(item) else {
+            return if is_unclassified(item) { self.unclassified(item) } else { Vec::new() };
+        };
+        let clusters = match &row.cluster {
+            Some((attribute, kind)) => self.named(item, &[attribute], kind),
             None => vec![None],
         };
 
         let mut members = Vec::new();
         for template in self.launch_templates(item) {
-            members.extend(clusters.iter().flat_map(|cluster| self.with_settings_of(item, template, *cluster)));
+            members.extend(clusters.iter().flat_map(|cluster| self.with_settings_of(row, item, template, *cluster)));
+        }
+        // The instances may also get groups that the document does not show.
+        members.extend(row.launches_instances().then(|| unknown_member(item)));
+        members
+    }
+
+    fn unclassified(&self, item: &'a TerraformResource) -> Vec<GroupMember> {
+        let mut groups = unclassified::referenced_groups(self.reader, item);
+        let templates = self.launch_templates(item).into_iter().flatten();
+        groups.extend(templates.filter_map(|template| self.groups(template)).flatten());
+
+        let mut members = vec![unknown_member(item)];
+        if !groups.is_empty() {
+            members.push(GroupMember { groups: Some(Vec::from_iter(groups)), ..unknown_member(item) });
         }
         members
     }
@@ -344,78 +275,64 @@ impl<'a> MemberReader<'_, 'a> {
     /// Reads a resource whose launch template or cluster may supply some of its settings.
     fn with_settings_of(
         &self,
+        row: &ResourceType,
         item: &'a TerraformResource,
         template: Option<&'a TerraformResource>,
         cluster: Option<&'a TerraformResource>,
     ) -> Vec<GroupMember> {
         let setting_sources: Vec<_> = [Some(item), template, cluster].into_iter().flatten().collect();
-        let groups = if cluster.is_none() && cluster_type(item).is_some() {
+        let requested = setting_sources.iter().find_map(|source| self.requested_addressing(source));
+        let mut groups = if cluster.is_none() && row.cluster.is_some() {
             // This id is in no inventory, like that of any group of another stack.
             Some(vec![format!("the groups of the cluster of {}", item.address)])
         } else {
             setting_sources.iter().map(|source| self.groups(source)).collect::<Option<Vec<_>>>().map(|all| all.concat())
         };
-        let uses_no_groups = groups.as_ref().is_some_and(Vec::is_empty);
-        if uses_no_groups {
+
+        // A resource that asks for a public address has interfaces, which get the default group if they name none. EMR
+        // creates groups of its own instead.
+        let has_no_groups = |groups: &Option<Vec<String>>| groups.as_ref().is_some_and(Vec::is_empty);
+        if has_no_groups(&groups) && requested == Some(Addressing::Public) && item.kind != "aws_emr_cluster" {
+            groups = Some(self.default_groups(item));
+        }
+        if has_no_groups(&groups) {
             return Vec::new();
         }
 
         let member = GroupMember { groups, ..unknown_member(item) };
         let mut members = Vec::new();
         for subnet_group in self.subnet_groups(&setting_sources) {
-            let mut subnets = self.ids(subnet_group.unwrap_or(item), SUBNET_ATTRIBUTES, SUBNETS);
+            let mut subnets = self.subnets(subnet_group.unwrap_or(item));
             if subnets.as_ref().is_some_and(Vec::is_empty) {
-                subnets = template.and_then(|template| self.ids(template, SUBNET_ATTRIBUTES, SUBNETS));
+                subnets = template.and_then(|template| self.subnets(template));
             }
             members.extend(in_subnets(member.clone(), subnets));
         }
 
-        self.set_public_addresses(&mut members, item, template, &setting_sources);
+        for member in &mut members {
+            let subnet = member.subnet.as_deref();
+            member.has_public_ipv4 = requested.unwrap_or_else(|| self.addressing.subnet_ipv4(subnet)).is_public();
+
+            // Instances and tasks take an IPv6 address from their subnet, but databases and the like do not.
+            let follows_subnet = row.launches_instances() || row.is_task;
+            let is_assigned = follows_subnet && self.addressing.subnet_ipv6(subnet) == Addressing::Public;
+            member.has_public_ipv6 = ipv6_with_template(template, Addressing::public_if(is_assigned)).is_public();
+        }
         members
     }
 
     /// Returns the subnet groups that a database may have, by the first of its `setting_sources` that names one.
     fn subnet_groups(&self, setting_sources: &[&'a TerraformResource]) -> Vec<Option<&'a TerraformResource>> {
         let named_by = |source: &&'a TerraformResource| {
-            SUBNET_GROUPS.map(|(attribute, kind)| self.named(source, &[attribute], kind))
+            let (attribute, kind) = row_of(source)?.subnet_group.as_ref()?;
+            Some(self.named(source, &[attribute], kind))
         };
-        first_found(setting_sources.iter().flat_map(named_by))
+        first_found(setting_sources.iter().filter_map(named_by))
     }
 
-    /// Records whether the `members` of `item`, one for each subnet, have public addresses. For IPv4, the first of the
-    /// `setting_sources` that requests or declines one decides.
-    fn set_public_addresses(
-        &self,
-        members: &mut [GroupMember],
-        item: &TerraformResource,
-        template: Option<&TerraformResource>,
-        setting_sources: &[&'a TerraformResource],
-    ) {
-        let requested =
-            setting_sources.iter().copied().map(requested_addressing).fold(Addressing::Unknown, Addressing::or);
-        let has_unknown_request = setting_sources.iter().any(|source| self.may_request_public_address(source));
-
-        for member in members {
-            let default_ipv4 = if has_unknown_request {
-                Addressing::Unknown
-            } else if template.is_some() {
-                self.addressing.subnet_ipv4(member.subnet.as_deref())
-            } else {
-                Addressing::Private
-            };
-            member.has_public_ipv4 = requested.or(default_ipv4).is_public();
-
-            // Instances and tasks take an IPv6 address from their subnet, but databases and the like do not.
-            let follows_subnet = template.is_some() || item.kind == "aws_ecs_service";
-            let is_assigned =
-                follows_subnet && self.addressing.subnet_ipv6(member.subnet.as_deref()) == Addressing::Public;
-            member.has_public_ipv6 = ipv6_with_template(template, Addressing::public_if(is_assigned)).is_public();
-        }
-    }
-
-    /// Whether the configuration decides on a public address by a value that is known only after the apply.
-    fn may_request_public_address(&self, item: &'a TerraformResource) -> bool {
-        attribute_paths(item, PUBLIC_ATTRIBUTES).iter().any(|path| self.reader.is_unknown_and_set_at(item, path))
+    /// Returns `None` if a resource leaves the choice of a public address to its launch template or its subnet.
+    fn requested_addressing(&self, item: &'a TerraformResource) -> Option<Addressing> {
+        row_of(item)?.requested_addressing(self.reader, item)
     }
 
     /// Adds the group to the instance or interface. If that is not in the document, the attachment stands for it.
@@ -438,13 +355,21 @@ impl<'a> MemberReader<'_, 'a> {
         }
     }
 
-    /// The ids in all of these attributes; `None` if one is not known.
-    fn ids(&self, item: &'a TerraformResource, names: &[&'static str], types: &[&str]) -> Option<Vec<String>> {
-        let mut paths = attribute_paths(item, names);
-        // The configuration may set an attribute that the planned values do not mention.
-        paths.extend(names.iter().filter(|name| self.reader.is_configured(item, name)).map(|name| vec![*name]));
+    fn subnets(&self, item: &'a TerraformResource) -> Option<Vec<String>> {
+        self.ids(item, |row| &row.subnets, SUBNETS)
+    }
+
+    /// The ids in all `attributes` of the resource's row; `None` if one is not known.
+    fn ids(
+        &self,
+        item: &'a TerraformResource,
+        attributes: fn(&ResourceType) -> &Vec<String>,
+        types: &[&str],
+    ) -> Option<Vec<String>> {
+        let Some(row) = row_of(item) else { return Some(Vec::new()) };
+        let paths = attributes(row).iter().flat_map(|attribute| row.paths(self.reader, item, attribute));
         let ids_per_path: Vec<Vec<String>> =
-            paths.iter().map(|path| self.reader.ids_at(item, path, types)).collect::<Option<_>>()?;
+            paths.map(|path| self.reader.ids_at(item, &path.steps(), types)).collect::<Option<_>>()?;
         let mut ids = ids_per_path.concat();
         ids.sort();
         ids.dedup();
@@ -457,7 +382,7 @@ impl<'a> MemberReader<'_, 'a> {
         let is_id_or_address =
             |identifier: &String| identifier.starts_with("sg-") || identifier.contains("security_group");
         let (mut ids, names): (Vec<String>, Vec<String>) =
-            self.ids(item, GROUP_ATTRIBUTES, GROUP)?.into_iter().partition(is_id_or_address);
+            self.ids(item, |row| &row.groups, GROUP)?.into_iter().partition(is_id_or_address);
 
         // In a default VPC, groups may be given by name. An existing instance lists the same groups by id too.
         let ids_cover_names = item.text("id").is_some() && !ids.is_empty();
@@ -516,12 +441,10 @@ impl<'a> MemberReader<'_, 'a> {
     }
 
     fn launch_settings(&self, item: &'a TerraformResource) -> LaunchSettings {
-        let requested = requested_addressing(item);
-        let is_chosen = requested != Addressing::Unknown || self.may_request_public_address(item);
         LaunchSettings {
             groups: self.groups(item),
-            subnets: self.ids(item, SUBNET_ATTRIBUTES, SUBNETS),
-            ipv4: is_chosen.then_some(requested),
+            subnets: self.subnets(item),
+            ipv4: self.requested_addressing(item),
             ipv6: ipv6_with_template(Some(item), Addressing::Private),
         }
     }
@@ -551,11 +474,6 @@ impl<'a> MemberReader<'_, 'a> {
         let of_type = self.reader.document().items.iter().filter(|resource| resource.kind == kind);
         namesakes::choose(self.reader, item, path, of_type.filter(has_name).collect())
     }
-}
-
-/// Returns the type of the cluster from which a database instance takes its groups, if it is of such a type.
-fn cluster_type(item: &TerraformResource) -> Option<&str> {
-    item.kind.strip_suffix("_instance").filter(|kind| kind.ends_with("_cluster"))
 }
 
 /// Returns the first result of [`MemberReader::named`] that has a resource of the document.

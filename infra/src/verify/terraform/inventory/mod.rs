@@ -1,13 +1,17 @@
 //! Reads all security groups of a plan or state for the exposure checks, regardless of owner.
 //!
 //! `groups` reads rules, which `completion` fills in from the source and `prefix_lists` expands. `implicit` reads the
-//! groups that AWS creates, `members` the resources that use groups, `addressing` their public addresses, `listeners`
-//! what network load balancers forward to them, and `subnets` routes and network ACLs. `prior` reads the state before a
-//! plan, `lineage` matches its groups to the planned ones, and `omissions` recognizes a targeted plan. `lookups` fills
-//! deferred data sources, `edits` finds changed attributes, and `units` merges configurations, across which `launches`
-//! joins launch templates. `exclusive` finds the rules that a list of allowed ones revokes, and `namesakes` the resource
-//! that a name means. Any other value that is not known before the apply stays unknown.
+//! groups that AWS creates, and `subnets` routes and network ACLs. `members` reads the resources that use groups, by
+//! the table in `resource_types` or else as `unclassified`, and `addressing` their public addresses. `listeners` and
+//! `accelerators` read what is forwarded to them.
+//!
+//! `prior` reads the state before a plan, `lineage` matches its groups to the planned ones, and `omissions` recognizes
+//! a targeted plan. `lookups` fills deferred data sources, `edits` finds changed attributes, and `units` merges
+//! configurations, across which `launches` joins launch templates. `exclusive` finds the rules that a list of allowed
+//! ones revokes, and `namesakes` the resource that a name means. Any other value that is not known before the apply
+//! stays unknown.
 
+mod accelerators;
 mod addressing;
 mod completion;
 mod edits;
@@ -23,13 +27,16 @@ mod namesakes;
 mod omissions;
 mod prefix_lists;
 mod prior;
+mod resource_types;
 mod subnets;
 #[cfg(test)]
 mod tests;
+mod unclassified;
 mod units;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use self::resource_types::has_unknown_addressing;
 use super::document::{TerraformJson, TerraformResource};
 use super::reader::ResourceReader;
 use super::source::{Evaluator, SourceFiles, TerraformSource};
@@ -132,7 +139,7 @@ pub fn read_unit(
     let mut inventory = Inventory { gap, ..read_inventory(&reader, source.as_ref(), &undecided, &mut notes) };
     inventory.tolerates_unseen_groups = undecided_blocks == UndecidedBlocks::TurnedOff;
     if document.is_plan {
-        attach_prior(&mut inventory, prior_inventory(&document, prior_resources));
+        attach_prior(&mut inventory, prior_inventory(&reader, prior_resources));
     }
     launches::join(&mut inventory);
 
@@ -217,7 +224,8 @@ fn read_inventory<'a>(
 }
 
 /// Reads the inventory before the plan from `items`, the resources of the prior state.
-fn prior_inventory(document: &TerraformJson, items: Vec<TerraformResource>) -> Inventory {
+fn prior_inventory(planned: &ResourceReader<'_>, items: Vec<TerraformResource>) -> Inventory {
+    let document = planned.document();
     let state = TerraformJson { items, data: document.data.clone(), ..TerraformJson::default() };
     let reader = ResourceReader::new(&state, String::new());
     let no_source = None;
@@ -225,13 +233,13 @@ fn prior_inventory(document: &TerraformJson, items: Vec<TerraformResource>) -> I
     let mut discarded_notes = Vec::new();
     let mut inventory = read_inventory(&reader, no_source, no_undecided_blocks, &mut discarded_notes);
 
-    // Unknown rules that appear both before and after the plan count as unchanged. If the plan updates their resource,
-    // they may differ, so they are dropped from the prior side and count as new.
-    let changed: BTreeSet<&String> = document.superseded.iter().map(|item| &item.address).collect();
-    let planned: BTreeSet<&String> = document.items.iter().map(|item| &item.address).collect();
-    let is_updated = |address: &String| changed.contains(address) && planned.contains(address);
-    for group in inventory.groups.iter_mut().filter(|group| is_updated(&group.label)) {
+    // What is unknown both before and after the plan counts as unchanged. If the plan changes its resource, the two may
+    // differ, so it is dropped from the prior side and counts as new.
+    let changed = document.items.iter().filter(|item| planned.changes_more_than_tags(item));
+    let changed: BTreeMap<&String, &TerraformResource> = changed.map(|item| (&item.address, item)).collect();
+    for group in inventory.groups.iter_mut().filter(|group| changed.contains_key(&group.label)) {
         group.unknown.clear();
     }
+    inventory.members.retain(|member| !changed.get(&member.place).is_some_and(|item| has_unknown_addressing(item)));
     inventory
 }

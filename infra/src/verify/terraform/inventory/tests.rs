@@ -2,12 +2,15 @@
 //!
 //! kvctl's process tests cover a plan that Terraform itself made.
 
+mod accelerators;
 mod exclusive;
 mod joins;
 mod load_balancers;
 mod namesakes;
 mod pull_requests;
+mod resource_types;
 mod stacks;
+mod unclassified;
 
 use std::path::Path;
 

@@ -89,6 +89,11 @@ def subnets_known(call):
 @after("elasticloadbalancing", "CreateLoadBalancer")
 def provisioning(call, result):
     balancer = result_of(result)["LoadBalancers"][0]
+    if call.get("Type") == "network":
+        # moto gives every type the ARN of an application load balancer.
+        del call.elb.load_balancers[balancer.arn]
+        balancer.arn = balancer.arn.replace(":loadbalancer/app/", ":loadbalancer/net/")
+        call.elb.load_balancers[balancer.arn] = balancer
     balancer.strict_settings = _settings_of(call)
     balancer.scheme = balancer.scheme or "internet-facing"
     balancer.state = "provisioning"
@@ -108,6 +113,9 @@ def _make_interfaces(ec2, balancer):
         )
         interface.requester_managed, interface.requester_id = True, REQUESTER
         interface.status = "in-use"
+        if balancer.type == "network" and not balancer.security_groups:
+            # Unlike any other interface, it does not get the VPC's default group.
+            interface._group_set = []
         if balancer.scheme == "internet-facing":
             interface.public_ip = "198.51.100.1"
         balancer.strict_interfaces.append(interface)

@@ -166,3 +166,22 @@ fn balancer_of_one_unit_reaches_the_target_of_another() {
     let edge = read("edge", plan_between(&[], &forwarding(&[])));
     assert_eq!(verify_changes(&servers.merge(edge).inventory, &[]).verdict, Fail);
 }
+
+#[test]
+fn address_means_the_target_of_the_same_region_unless_it_is_outside_the_vpc() {
+    let located = |name: &str, region: &str, group: &str| {
+        let values = json!({"id": name, "region": region, "private_ip": "10.0.0.9", "subnet_id": "subnet-2",
+            "associate_public_ip_address": false, "vpc_security_group_ids": [group]});
+        resource(&format!("aws_instance.{name}"), values)
+    };
+    for (has_local_namesake, zone, verdict) in
+        [(false, None, Fail), (false, Some("all"), Fail), (true, None, Pass), (true, Some("all"), Fail)]
+    {
+        let mut existing = [network(), vec![located("open", "west", "sg-2")]].concat();
+        existing.extend(has_local_namesake.then(|| located("closed", "east", "sg-1")));
+        let attachment = json!({"region": "east", "target_id": "10.0.0.9", "availability_zone": zone});
+
+        let request = PullRequest::adding(&existing, &forwarding(&[(ATTACHMENT, attachment)]));
+        assert_eq!(request.verdict(), verdict, "{has_local_namesake} {zone:?}");
+    }
+}
