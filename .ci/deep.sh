@@ -212,7 +212,7 @@ for part; do
     mirror) needed="micromamba openssl" ;;
     dist) needed="buildah jq micromamba" ;;
     portable) needed="debootstrap micromamba terraform ip tc readelf strip" ;;
-    page) needed=chromium ;;
+    page) needed="chromium haproxy" ;;
     aws-commands | terraform* | modules) needed=terraform ;;
     whole-aws | takeover) needed="terraform haproxy nft" ;;
     *) needed= ;;

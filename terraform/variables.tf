@@ -67,7 +67,7 @@ variable "account" {
 }
 
 variable "tags" {
-  description = "Additional tags for every resource that supports tags."
+  description = "Additional tags for every resource that supports tags. They may replace Environment and Project."
   type        = map(string)
   default     = {}
   nullable    = false
@@ -76,9 +76,9 @@ variable "tags" {
     condition = length(var.tags) <= 20 && alltrue([
       for key, value in var.tags :
       can(regex("^[\\p{L}\\p{N} _.:/=+@-]{1,128}$", key)) && can(regex("^[\\p{L}\\p{N} _.:/=+@-]{1,256}$", value)) &&
-      !can(regex("^(aws:|kvstore:|(environment|project|managedby|region|name)$)", lower(key)))
+      !can(regex("^(aws:|kvstore:|(managedby|region|name)$)", lower(key)))
     ])
-    error_message = "tags allows at most 20 tags of letters, digits, spaces and _.:/=+-@. These keys are reserved: aws:…, kvstore:…, Environment, Project, ManagedBy, Region, Name."
+    error_message = "tags allows at most 20 tags of letters, digits, spaces and _.:/=+-@. These keys are reserved: aws:…, kvstore:…, ManagedBy, Region, Name."
   }
 }
 

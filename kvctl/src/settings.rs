@@ -16,6 +16,7 @@ use self::output::{Color, OutputFormat, OutputMode};
 use crate::advice::{HintEnvironment, quote_path};
 use crate::context::selection::SelectionInput;
 use crate::error::CommandError;
+use crate::shell::shell_quote;
 use crate::units;
 
 /// The speed-up factor at which waits for AWS take their real time.
@@ -72,6 +73,8 @@ pub struct Settings {
     pub state_dir: PathBuf,
     /// The state directory and connection flags that suggested commands must repeat, with their values.
     pub repeated: Vec<(&'static str, String)>,
+    /// Whether `KVCTL_STATE_DIR` or `XDG_DATA_HOME` is set.
+    pub(crate) is_state_dir_from_variable: bool,
     /// The requested context; `None` means the current one.
     pub context: Option<String>,
     /// `KVCTL_CONTEXT`, which also applies to suggested commands.
@@ -287,6 +290,7 @@ impl Settings {
         Ok(Self {
             state_dir,
             repeated: flags_for_suggested_commands,
+            is_state_dir_from_variable: environment.state_dir.is_some() || environment.data_home.is_some(),
             context: global.context.clone().or_else(|| environment.context.clone()),
             shell_context: environment.context.clone(),
             context_flag: global.context.clone(),
@@ -333,7 +337,27 @@ impl Settings {
             context_variable: self.shell_context.clone(),
             has_endpoint_variable: endpoint.is_some(),
             has_credential_variable: ca_file.is_some() || token_file.is_some(),
+            must_name_cluster: false,
         }
+    }
+
+    /// Like [`Self::hint_environment`], for a command that is pasted into a terminal without this one's variables.
+    pub(crate) fn hint_environment_elsewhere(&self) -> HintEnvironment {
+        let endpoint::ConnectionEnv { endpoint, ca_file, token_file } = &self.shell_reach;
+        let mut from_variables =
+            vec![("state-dir", self.is_state_dir_from_variable.then(|| quote_path(&self.state_dir)))];
+        // `--context` overrides the connection variables.
+        if self.context_flag.is_none() {
+            from_variables.push(("endpoint", endpoint.as_deref().map(shell_quote)));
+            from_variables.push(("ca-file", ca_file.as_deref().map(quote_path)));
+            from_variables.push(("token-file", token_file.as_deref().map(quote_path)));
+        }
+
+        let mut options = self.repeated.clone();
+        from_variables.retain(|(name, _)| options.iter().all(|(flag, _)| flag != name));
+        options.extend(from_variables.into_iter().filter_map(|(name, value)| Some((name, value?))));
+        let must_name_cluster = self.shell_context.is_some();
+        HintEnvironment { options, context_flag: self.context.clone(), must_name_cluster, ..HintEnvironment::default() }
     }
 }
 

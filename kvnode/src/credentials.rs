@@ -187,6 +187,11 @@ fn read(files: CredentialPaths, config: &Config) -> Result<LoadedCredentials, Er
     if let Ok(end) = certificates::expiry(&String::from_utf8_lossy(&pem.certificate)) {
         crate::runtime::expiry::set_certificate_expiry(end);
     }
+    if let Some(certificate) =
+        certificates::lifetime::CertificateFacts::first(&String::from_utf8_lossy(&pem.certificate))
+    {
+        crate::runtime::cluster_name::set_from_authority(&certificate.issuer_name, config.name.as_str());
+    }
     let tokens = match config.authentication {
         config::Authentication::Off => Tokens::default(),
         config::Authentication::Tokens => read_tokens(&files.tokens)?,

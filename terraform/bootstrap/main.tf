@@ -6,6 +6,9 @@ provider "aws" {
   region              = var.region
   allowed_account_ids = var.account == null ? null : [var.account]
   s3_use_path_style   = var.s3_path_style
+
+  # The provider knows only the regions that existed when it was released.
+  skip_region_validation = true
 }
 
 data "aws_caller_identity" "current" {}

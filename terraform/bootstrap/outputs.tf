@@ -11,5 +11,6 @@ output "backend" {
     bucket = "${aws_s3_bucket.state.bucket}"
     key    = "${var.project}-${var.environment}/terraform.tfstate"
     region = "${var.region}"
+    skip_region_validation = true
   TEXT
 }

@@ -21,11 +21,13 @@ data "aws_caller_identity" "provider" {
   }
 }
 
-data "aws_region" "provider" {
+# Unlike `aws_region`, this also works in a region that is newer than the provider.
+data "aws_service" "provider" {
+  service_id = "ec2"
+
   lifecycle {
-    # Versions 5 and 6 of the provider have different attributes for the region's name.
     postcondition {
-      condition     = strcontains(self.endpoint, ".${var.region}.")
+      condition     = self.region == var.region
       error_message = "The provider does not work in ${var.region}. Change region, or pass another provider."
     }
   }

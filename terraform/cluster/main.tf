@@ -11,9 +11,12 @@ locals {
   account   = var.account != null ? var.account : data.aws_caller_identity.current.account_id
   partition = startswith(var.region, "cn-") ? "aws-cn" : startswith(var.region, "us-gov-") ? "aws-us-gov" : startswith(var.region, "eusc-") ? "aws-eusc" : "aws"
 
-  tags = merge(var.tags, {
-    Environment       = var.environment
-    Project           = var.project
+  # The user's tags replace these two in any spelling, because IAM ignores the case of a tag's name.
+  default_tags = {
+    for name, value in { Environment = var.environment, Project = var.project } :
+    name => value if !contains([for key in keys(var.tags) : lower(key)], lower(name))
+  }
+  tags = merge(local.default_tags, var.tags, {
     ManagedBy         = "terraform"
     Region            = var.region
     "kvstore:cluster" = local.name

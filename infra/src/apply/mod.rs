@@ -24,4 +24,4 @@ pub(crate) use limits::ApplyLimits;
 pub(crate) use machine::{ApplyMachine, CloudOperation, OperationResult, StepCommand};
 pub use machine::{ApplyOutcome, StepFailure};
 pub use reason::StepFailureReason;
-pub use reason::{BALANCERS_FORBIDDEN, PENDING_VERIFICATION_ADVICE};
+pub use reason::{ACCOUNT_BLOCKED_ADVICE, BALANCERS_FORBIDDEN, PENDING_VERIFICATION_ADVICE};

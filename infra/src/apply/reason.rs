@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::decision::OperationKind;
-use crate::provider::{CloudFailure, FailureClass, PENDING_VERIFICATION, ResourceHolder};
+use crate::provider::{ACCOUNT_BLOCKED, CloudFailure, FailureClass, PENDING_VERIFICATION, ResourceHolder};
 
 /// The reason that a step failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -76,6 +76,8 @@ pub const BALANCERS_FORBIDDEN: &str = "does not support creating load balancers"
 /// The advice for [`PENDING_VERIFICATION`].
 pub const PENDING_VERIFICATION_ADVICE: &str =
     "AWS is validating this account for the region, which can take some hours; wait for its email";
+/// The advice for [`ACCOUNT_BLOCKED`].
+pub const ACCOUNT_BLOCKED_ADVICE: &str = "AWS has not verified this account; ask AWS Support to lift the block";
 
 fn format_holders(holders: &[ResourceHolder], failure: &CloudFailure) -> String {
     let named: Vec<String> = holders.iter().map(|holder| format!("{} ({})", holder.what, holder.state)).collect();
@@ -141,6 +143,9 @@ impl StepFailureReason {
             }
             Self::Invalid { failure } if failure.message.contains(BALANCERS_FORBIDDEN) => {
                 format!("ask AWS Support to allow load balancers in this account, then run {command} again")
+            }
+            Self::Invalid { failure } if failure.code == ACCOUNT_BLOCKED => {
+                format!("{ACCOUNT_BLOCKED_ADVICE}, then run {command} again")
             }
             Self::Invalid { .. } => {
                 "correct cluster.yaml as the error describes; if the error is not about a setting, report a bug".into()

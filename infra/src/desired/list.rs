@@ -101,8 +101,6 @@ impl<'a> ResourceList<'a> {
     fn tags(&self, role: &str, name: &str) -> Tags {
         let draft = self.network.draft();
         let built_in = [
-            ("Environment", draft.environment.as_str()),
-            ("Project", &draft.project),
             (MANAGED_BY, "kvctl"),
             ("Region", &draft.region),
             ("Name", name),
@@ -110,7 +108,7 @@ impl<'a> ResourceList<'a> {
             (ROLE_TAG, role),
         ];
         let built_in = built_in.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-        draft.tags.clone().into_iter().chain(built_in).collect()
+        draft.descriptive_tags().into_iter().chain(built_in).collect()
     }
 
     /// Returns the keys of the resources of `kind` added so far.

@@ -3,7 +3,10 @@
 //!
 //! Only their syntax is checked. AWS reports a missing key or policy when it is used.
 
+use ipnet::{IpNet, Ipv4Net};
+
 use super::check::aws_partition;
+use super::non_public_cidrs;
 use super::{AwsZone, Network, NetworkSpec};
 use crate::resource::Alias;
 use crate::topology::ValidationError;
@@ -95,6 +98,15 @@ impl Network {
     #[must_use]
     pub fn is_internal(&self) -> bool {
         self.draft.load_balancer.as_deref() == Some(INTERNAL)
+    }
+
+    /// Whether the load balancer is public and admits only private addresses. Its name resolves to its public
+    /// addresses, so even a client in the VPC arrives from a public one.
+    #[must_use]
+    pub fn balancer_admits_nobody(&self) -> bool {
+        let private = non_public_cidrs();
+        let is_private = |block: &Ipv4Net| private.iter().any(|range| range.contains(&IpNet::V4(*block)));
+        self.has_load_balancer() && !self.is_internal() && self.clients().iter().all(is_private)
     }
 }
 

@@ -6,18 +6,28 @@
 use std::collections::BTreeSet;
 
 use super::spec::NetworkSpec;
-use crate::resource::MANAGED_BY;
+use crate::resource::{MANAGED_BY, Tags};
 use crate::topology::ValidationError;
 use crate::topology::layout::validation_error;
 
 /// AWS allows 50 tags per resource. The rest are left for kvctl and other tools.
 pub(crate) const MAX_TAGS: usize = 20;
-/// Tags that kvctl sets itself.
-const BUILT_IN_TAGS: [&str; 5] = ["Environment", "Project", MANAGED_BY, "Region", "Name"];
+/// Tags that only kvctl may set.
+const BUILT_IN_TAGS: [&str; 3] = [MANAGED_BY, "Region", "Name"];
 /// Key prefixes reserved by AWS and kvctl.
 const RESERVED_PREFIXES: [&str; 2] = ["aws:", "kvstore:"];
 const MAX_KEY_LENGTH: usize = 128;
 const MAX_VALUE_LENGTH: usize = 256;
+
+impl NetworkSpec {
+    /// Returns the user's tags, with `Environment` and `Project` unless the user has set them in any spelling.
+    #[must_use]
+    pub fn descriptive_tags(&self) -> Tags {
+        let is_unset = |(name, _): &(&str, &String)| !self.tags.keys().any(|key| key.eq_ignore_ascii_case(name));
+        let defaults = [("Environment", &self.environment), ("Project", &self.project)].into_iter().filter(is_unset);
+        defaults.map(|(name, value)| (name.to_owned(), value.clone())).chain(self.tags.clone()).collect()
+    }
+}
 
 /// Records an error for each invalid tag.
 pub(super) fn check(draft: &NetworkSpec, errors: &mut Vec<ValidationError>) {
@@ -58,6 +68,20 @@ mod tests {
         match Network::parse(NetworkSpec { tags, ..NetworkSpec::default() }) {
             Ok(network) => format!("{} tags", network.draft().tags.len()),
             Err(all) => all.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"),
+        }
+    }
+
+    #[test]
+    fn users_tag_replaces_environment_or_project_in_any_spelling() {
+        for (key, expected) in [
+            ("Owner", "Environment=dev Owner=X Project=kvstore"),
+            ("Environment", "Environment=X Project=kvstore"),
+            ("project", "Environment=dev project=X"),
+        ] {
+            assert_eq!(validation_message(&[(key, "X")]), "1 tags");
+            let tags = NetworkSpec { tags: [(key.to_owned(), "X".to_owned())].into(), ..NetworkSpec::default() }
+                .descriptive_tags();
+            assert_eq!(Vec::from_iter(tags.iter().map(|(key, value)| format!("{key}={value}"))).join(" "), expected);
         }
     }
 

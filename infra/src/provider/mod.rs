@@ -54,6 +54,9 @@ pub enum FailureClass {
 /// The error code with which EC2 holds back the first launch of a new account.
 pub const PENDING_VERIFICATION: &str = "PendingVerification";
 
+/// The error code with which EC2 refuses every launch in an account that AWS could not verify.
+pub const ACCOUNT_BLOCKED: &str = "Blocked";
+
 /// A failed cloud operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{action}: {code}: {message}")]

@@ -157,7 +157,7 @@ pub enum RouteTarget {
 impl RouteTarget {
     const PROPAGATED_SUFFIX: &str = " (propagated)";
 
-    /// The target of a route that this VPN gateway propagates.
+    /// The target of a route that this VPN gateway propagates, or that VPC Route Server propagates to this interface.
     #[must_use]
     pub fn propagated(gateway: &str) -> Self {
         Self::Other(format!("{gateway}{}", Self::PROPAGATED_SUFFIX))

@@ -80,6 +80,8 @@ impl StateBackend {
         for (name, value) in [("bucket", &self.bucket), ("key", &self.key), ("region", &self.region)] {
             text.push_str(&format!("{name} = {}\n", quote_hcl(value)));
         }
+        // Terraform knows only the regions that existed when it was released. AWS itself has accepted this one.
+        text.push_str("skip_region_validation = true\n");
         if let Some(profile) = &self.profile {
             text.push_str(&format!("profile = {}\n", quote_hcl(profile)));
         }
@@ -108,6 +110,7 @@ mod tests {
         bucket = "kvstore-terraform-state-123456789012-us-east-1"
         key = "kvstore-dev/terraform.tfstate"
         region = "us-east-1"
+        skip_region_validation = true
         profile = "a \"b\" $${c}"
         use_path_style = true
         "#);

@@ -21,6 +21,8 @@ pub struct HintEnvironment {
     pub has_endpoint_variable: bool,
     /// Whether `KVCTL_CA_FILE` or `KVCTL_TOKEN_FILE` is set.
     pub has_credential_variable: bool,
+    /// Whether a command must name its cluster even if that is the current one.
+    pub must_name_cluster: bool,
 }
 
 impl HintEnvironment {
@@ -116,7 +118,9 @@ impl HintSituation<'_> {
         let environment = self.environment;
         let has_variables = environment.has_endpoint_variable || environment.has_credential_variable;
         let has_overridden_variables = has_variables && environment.context_flag.is_some();
-        if input.name.is_none() && (has_overridden_variables || !self.selects(&input, subject)) {
+        if input.name.is_none()
+            && (has_overridden_variables || environment.must_name_cluster || !self.selects(&input, subject))
+        {
             let is_alias = self.contexts.contexts.get(label).is_some_and(|context| context.cluster != label);
             let needs_context_flag = is_alias || (has_variables && has_context);
             if found.concerns == ClusterSelection::Named && !needs_context_flag {

@@ -60,6 +60,11 @@ impl HintCompleter {
         Self::new(self.grammar, &self.state_dir, self.environment.clone())
     }
 
+    /// Returns a copy for commands that are pasted into another environment.
+    pub(crate) fn with_environment(&self, environment: HintEnvironment) -> Self {
+        Self { environment, ..self.clone() }
+    }
+
     /// Records the choice of this invocation. A name or a default may be a wrong guess, so hints refer to such a
     /// cluster only after [`Self::set_cluster`].
     pub(crate) fn set_selection(&self, selection: Selection) {
@@ -135,6 +140,20 @@ impl HintCompleter {
                     return command.to_owned();
                 }
                 format!("{command} {options}")
+            })
+        })
+    }
+
+    /// Appends `--delete-data` to each command in an error that would otherwise continue this removal without it.
+    pub(crate) fn keep_deleting_data(&self, error: CommandError) -> CommandError {
+        let cluster = self.cluster.lock().clone();
+        error.map_text(|text| {
+            self.rewrite(text, cluster.as_deref(), |found| {
+                let command = &text[found.place.clone()];
+                let removes_cluster = found.path == ["cluster", "down"] || found.path == ["terraform", "destroy"];
+                let is_for_other_cluster = found.cluster_name.is_some() && found.cluster_name != cluster;
+                let lacks_flag = removes_cluster && !is_for_other_cluster && !found.has("delete-data");
+                if lacks_flag { format!("{command} --delete-data") } else { command.to_owned() }
             })
         })
     }

@@ -204,8 +204,9 @@ pub(crate) async fn terraform_step(
 
     match options.step.clone() {
         TerraformStep::Destroy { delete_data, dry_run, timeout } => {
-            down(session, request, &DownOptions { delete_data, dry_run, timeout: Some(timeout), ..options.as_down() })
-                .await
+            let options = DownOptions { delete_data, dry_run, timeout: Some(timeout), ..options.as_down() };
+            let result = down(session, request, &options).await;
+            result.map_err(|error| if delete_data { session.ui.caller.keep_deleting_data(error) } else { error })
         }
         TerraformStep::Variables { kvnode, out } => {
             let target = find_cluster(SecretUse::Required, PlacementPurpose::Plan).await?;

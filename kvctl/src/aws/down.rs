@@ -154,7 +154,7 @@ async fn delete_stored_files<E: RemovalEngine>(
     kept: &ClusterRemoval,
     delete_data: bool,
 ) -> Result<(), CommandError> {
-    let AwsCommand { session, target, transaction } = command;
+    let AwsCommand { target, transaction, .. } = command;
     if kept.kept_buckets.is_empty() && !delete_data {
         return Ok(());
     }
@@ -163,8 +163,7 @@ async fn delete_stored_files<E: RemovalEngine>(
     transaction.lock_for_cleanup(delete_data).await?;
     let stage = CommandStage::Changed(E::COMMAND);
     for bucket in &kept.kept_buckets {
-        Box::pin(kept_bucket::delete_managed_contents(session, target, engine.connection(), &bucket.name, stage))
-            .await?;
+        Box::pin(kept_bucket::delete_managed_contents(target, engine.connection(), &bucket.name, stage)).await?;
     }
     if delete_data { Box::pin(engine.delete_own_state(proposal)).await } else { Ok(()) }
 }

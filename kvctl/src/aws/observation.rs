@@ -60,7 +60,7 @@ impl<'a> PendingChange<'a> {
         let mut resources = observe::plan(target, connected, CommandStage::Untouched).await?;
         let observed = &resources.observed;
         let request = &remaining_repairs(target, observed, options)?;
-        review::review_cluster(session, target, connected, observed)?;
+        review::review_cluster(session, target, connected, observed, options)?;
         volumes::refuse_copies(target, observed, &request.volumes)?;
         volumes::warn_of_exchanges(session, target, observed, &resources.plan)?;
 

@@ -44,6 +44,7 @@ use crate::roll::artifacts;
 use crate::roll::releases;
 use crate::roll::runner::journal_file;
 use crate::session::Session;
+use crate::state::ClusterDir;
 use crate::state::{ClusterLock, LocalClusterState, secrets};
 use crate::ui::progress::{ProgressDisplay, ProgressTask};
 
@@ -394,6 +395,7 @@ impl LocalUpRun<'_> {
         let desired_ring = self.target.desired_ring(&leaving).with_accepted_risk(self.session);
         let resizer = RingResizer { desired_ring, progress: &self.progress, deadline: self.deadline.fixed() };
         resizer.converge().await?;
+        refuse_crashed_nodes(dir, desired)?;
 
         // The time that was spent on copying data does not count against the default timeout.
         self.deadline.renew(clock::monotonic_now());
@@ -546,6 +548,16 @@ impl LocalUpRun<'_> {
 
 fn starts_process(action: &ProcessAction) -> bool {
     matches!(action, ProcessAction::Start | ProcessAction::Restart { .. })
+}
+
+/// Fails at once if a node has crashed during a resize. Nothing restarts a local node, so waiting for it is in vain.
+fn refuse_crashed_nodes(dir: &ClusterDir, topology: &Topology) -> Result<(), CommandError> {
+    let Some(crashed) = topology.nodes().iter().find(|node| process::find_for_node(dir, &node.name).is_none()) else {
+        return Ok(());
+    };
+    let name = &crashed.name;
+    Err(CommandError::new(Exit::Partial, format!("the data has moved, but {name} is no longer running"))
+        .hint(format!("to see why: kvctl logs --node {name}; to start it and finish the change: kvctl cluster up")))
 }
 
 /// Returns when the process is gone.

@@ -23,6 +23,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct EmulatorClient {
     pub(crate) address: SocketAddr,
     access_key: &'static str,
+    region: &'static str,
 }
 
 #[derive(Debug, Clone)]
@@ -63,7 +64,11 @@ impl EmulatorResponse {
 impl EmulatorClient {
     /// Creates a client with an unrestricted access key.
     pub(crate) fn at(address: SocketAddr) -> Self {
-        Self { address, access_key: "administrator" }
+        Self { address, access_key: "administrator", region: REGION }
+    }
+
+    pub(crate) const fn in_region(self, region: &'static str) -> Self {
+        Self { region, ..self }
     }
 
     pub(crate) fn ec2(&self, action: &str, parameters: &[(&str, &str)]) -> EmulatorResponse {
@@ -133,6 +138,10 @@ impl EmulatorClient {
         assert_eq!(reply.status, 200, "{}", reply.body);
     }
 
+    pub(crate) fn settings(&self) -> Value {
+        self.send("GET", "/strict/settings", "ec2", &[], b"").json()
+    }
+
     /// From now on, requests signed with `access_key` may do only what the IAM policy allows.
     pub(crate) fn enforce(&self, access_key: &str, policy: &Value) {
         self.configure(&serde_json::json!({ "policies": { access_key: policy } }));
@@ -189,12 +198,13 @@ impl EmulatorClient {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> EmulatorResponse {
+        let region = self.region;
         let exchange = || -> std::io::Result<Vec<u8>> {
             let mut stream = TcpStream::connect(self.address)?;
             stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
             let mut head = format!("{method} {path} HTTP/1.0\r\nHost: {}\r\n", self.address);
             head.push_str(&format!(
-                "Authorization: AWS4-HMAC-SHA256 Credential={key}/20260101/{REGION}/{service}/aws4_request, \
+                "Authorization: AWS4-HMAC-SHA256 Credential={key}/20260101/{region}/{service}/aws4_request, \
                  SignedHeaders=host, Signature=0\r\n"
             ));
             for (name, value) in headers {

@@ -37,6 +37,9 @@ pub struct ClusterDocument {
     /// Cluster id, 32 hexadecimal digits; absent before bootstrap.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
+    /// Cluster name; absent unless the common name of the cluster's CA is `kvstore NAME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// Ring epoch; 0 before bootstrap.
     pub epoch: u64,
     /// Hex SHA-256 of the epoch's canonical bytes; empty before bootstrap.
@@ -421,6 +424,9 @@ pub struct ExplainReplica {
     pub etag: Option<String>,
     /// Whether that version is a tombstone.
     pub tombstone: bool,
+    /// Whether that version is a value whose TTL has passed.
+    #[serde(default)]
+    pub expired: bool,
     /// The replica's response time in microseconds; absent if it did not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latency_micros: Option<u64>,

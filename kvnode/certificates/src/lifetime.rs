@@ -28,6 +28,8 @@ pub struct CertificateFacts {
     pub not_after: i64,
     /// The DNS names and IP addresses that the certificate covers.
     pub hosts: Vec<String>,
+    /// The common name of the CA that signed the certificate.
+    pub issuer_name: String,
     pub(crate) common_name: String,
     pub(crate) der: CertificateDer<'static>,
     subject: Vec<u8>,
@@ -51,7 +53,9 @@ impl CertificateFacts {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
         let names = parsed.subject_alternative_name().ok().flatten();
         let common_name = parsed.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+        let issuer_name = parsed.issuer().iter_common_name().next().and_then(|name| name.as_str().ok());
         Some(Self {
+            issuer_name: issuer_name.unwrap_or_default().to_owned(),
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
             hosts: names.iter().flat_map(|names| &names.value.general_names).filter_map(format_host).collect(),

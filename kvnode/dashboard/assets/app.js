@@ -74,9 +74,9 @@ async function turn() {
   if (own !== turns) return;
 
   const state = stateOf(reply, 0);
-  const kept = state === "stale" && seen.cluster ? { ...seen.cluster, sample: undefined, recent: [] } : undefined;
+  const kept = state === "stale" && reply.ended !== "deleted" && seen.cluster ? { ...seen.cluster, sample: undefined, recent: [] } : undefined;
   Object.assign(seen, { reply, repliedAt: at, cluster: cluster ?? kept });
-  seen.name = reply.name ?? seen.name;
+  seen.name = reply.name ?? (byKvctl || state !== "signed-out" ? seen.name : undefined);
   seen.commands = reply.commands ?? seen.commands;
   if (state !== "live" || seen.lookup?.id !== cluster.id) seen.lookup = undefined;
 
@@ -87,7 +87,7 @@ async function turn() {
 
 /** Returns what is known of the cluster after this reply. */
 async function see({ health, looks }, at) {
-  // A node knows its own requests only, and a load balancer may lead to another node next time.
+  // A node knows its own requests only, and another one takes its place if it fails behind a load balancer.
   const id = `${looks[0].cluster.cluster} ${byKvctl ? "" : health.observer}`;
   const before = seen.cluster?.id === id ? seen.cluster : { recent: [] };
 
@@ -140,6 +140,7 @@ function draw() {
   write(byId("cluster"), seen.name ?? "kvstore");
   drawVerdict(verdict, live ? underway(nodes) : "");
   drawSession(state);
+  drawWhereToRun(verdict, live);
 
   // Advice and progress are shown only while they are known to hold.
   const { ring, partitions, history = [] } = cluster?.placement ?? {};
@@ -172,12 +173,19 @@ function drawSession(state) {
   write(byId("sign-in-trouble"), reason ? `${capital(reason)}.` : "");
 }
 
+/** A node does not know kvctl's contexts, so its commands act on whichever cluster is current where they are pasted. */
+function drawWhereToRun({ advice }, live) {
+  const hasCommand = advice.some(([, how]) => typeof how === "string") || (live && conditionsOf(live.health, command).some((one) => one.commands.length));
+  const text = `Run the commands on this page on a machine that manages ${seen.name ?? "this cluster"}, with its context selected. To check that, run kvctl context list.`;
+  write(byId("where"), !byKvctl && hasCommand ? text : "");
+}
+
 /** The advice if the server of this page is gone: [what, command or link]. */
 function waysBack(health) {
   const others = byKvctl || !health ? [] : health.nodes.filter((node) => node.reachable && node.name !== health.observer);
   return [
     ...others.slice(0, 2).map(({ name, api }) => [`Open the page of ${name}`, new URL(`${location.protocol}//${api}/ui/`)]),
-    ["Get a new link", command("kvctl dashboard")],
+    [byKvctl ? "Get a new link" : "Open the dashboard through kvctl", command("kvctl dashboard")],
     ["Check from a terminal", command("kvctl cluster status")],
   ];
 }
@@ -201,7 +209,7 @@ function drawLookup(lookup) {
 function useToken(token) {
   keepToken(token);
   byId("token").value = "";
-  Object.assign(seen, { reply: undefined, cluster: undefined, lookup: undefined });
+  Object.assign(seen, { reply: undefined, cluster: undefined, name: undefined, lookup: undefined });
   draw();
   turn();
 }

@@ -6,11 +6,15 @@ const TOKEN = "kvstore-token";
 const LONGEST_MS = 10_000;
 export const byKvctl = document.documentElement.dataset.server === "kvctl";
 
-/** An answer that is no success, or none at all. */
+/** The node whose requests a node's own page shows. A load balancer may lead to another one, which then relays. */
+let observer;
+
+/** An answer that is no success, or none at all. `isSessionLost` means that kvctl no longer knows this browser. */
 export class Refused extends Error {
-  constructor(status, detail) {
+  constructor(status, detail, isSessionLost = false) {
     super(detail);
     this.status = status;
+    this.isSessionLost = isSessionLost;
   }
 }
 
@@ -36,30 +40,44 @@ async function get(path) {
     throw new Refused(0, byKvctl ? "the kvctl that served this page does not respond" : "this node does not respond");
   }
   if (answer.ok) return text;
-  let detail = text.trim();
+  let detail;
   try {
-    detail = JSON.parse(text).detail ?? detail;
+    detail = JSON.parse(text).detail;
   } catch {
-    // Not every refusal is a document.
+    // kvctl's own refusals and a proxy's error pages are no documents.
   }
-  // A token would not help: this browser has lost its way in, and the detail says how to get another.
-  throw new Refused(byKvctl ? 0 : answer.status, detail);
+  const isSessionLost = byKvctl && answer.status === 403 && !detail;
+  throw new Refused(answer.status, detail ?? `the server of this page responds with status ${answer.status}`, isSessionLost);
 }
 
 const json = async (path) => JSON.parse(await get(path));
 
-/** What can be seen now: { health, looks }, and from kvctl { name, error, refusal, advice, work, commands }. */
+const ofObserver = (path) => (observer ? `${path}?node=${encodeURIComponent(observer)}` : path);
+
+/** Returns the observer's view. If that node cannot be reached any more, the one that responds takes its place. */
+async function observerView() {
+  try {
+    return await json(ofObserver("/v1/cluster"));
+  } catch (error) {
+    if (!observer || !(error.status === 409 || error.status >= 500)) throw error;
+    return json("/v1/cluster");
+  }
+}
+
+/** What can be seen now: { name, health, looks }, and from kvctl { error, refusal, limited, ended, advice, work, commands }. */
 export async function look() {
   if (byKvctl) return json("/looks.json");
-  const [cluster, health] = await Promise.all(["/v1/cluster", "/v1/health"].map(json));
-  const metrics = await get("/metrics");
-  return { name: undefined, health, looks: [{ cluster, metrics }] };
+  const cluster = await observerView();
+  observer = cluster.this_node.name;
+  const [health, metrics] = await Promise.all([json(ofObserver("/v1/health")), get(ofObserver("/metrics"))]);
+  const name = cluster.name ?? (cluster.cluster && `cluster ${cluster.cluster.slice(0, 8)}`);
+  return { name, health, looks: [{ cluster, metrics }] };
 }
 
 /** What each node was asked in the last hour; see judge.js. A refusal only leaves the history empty. */
 export async function loads() {
   try {
-    return byKvctl ? (await json("/loads.json")).loads : [await json("/v1/load")];
+    return byKvctl ? (await json("/loads.json")).loads : [await json(ofObserver("/v1/load"))];
   } catch (error) {
     if (error instanceof Refused) return [];
     throw error;

@@ -56,8 +56,18 @@ export function verdictOf(state, reply, ways) {
   const advice = (reply?.advice ?? []).map(stepOf);
   if (state === "loading") return headline("unknown", "Loading", "waiting for the nodes to respond");
   if (reply.refusal) return headline("bad", "Token refused", `the cluster refuses the token of this dashboard: ${reply.refusal}`, advice);
+  if (reply.trouble?.isSessionLost) {
+    const sentence = "the dashboard was restarted, so this page is no longer signed in";
+    return headline("unknown", "Not signed in", sentence, [["Open the new link that kvctl dashboard has printed"]]);
+  }
   if (state === "signed-out") return headline("unknown", "Not signed in", "enter a token to see the cluster");
-  if (reply.trouble) return headline("unknown", "Disconnected", `${reply.trouble.message}, so the cluster's health is unknown`, ways);
+  if (reply.limited || reply.trouble?.status === 429) {
+    const sentence = "the token of this page is over its rate limit, so the cluster's health is unknown";
+    return headline("unknown", "Rate limited", sentence, [["Use a token with a higher rate limit, or with none"]]);
+  }
+  if (reply.trouble) return { ...headline("unknown", "Disconnected", reply.trouble.message, ways), next: "The cluster's health is unknown." };
+  if (reply.ended === "stopped") return headline("warn", "Stopped", "every node is stopped", advice);
+  if (reply.ended === "deleted") return headline("unknown", "Deleted", "the cluster was deleted, together with its data");
   if (!reply.health) return headline("bad", "No response", reply.error, advice);
   if (state === "stale") return headline("unknown", "Updating", "waiting for the nodes to respond");
 
@@ -157,6 +167,7 @@ export function heldOf(document) {
     if (!one.answered) return said("no response", "bad");
     if (!one.etag) return said("nothing", newest ? "warn" : "good");
     if (stampOf(one.etag) < newest) return said("an older version", "warn");
+    if (one.expired) return said("an expired value", "unknown");
     return said(one.tombstone ? "a tombstone" : "the newest value", "good");
   });
 }

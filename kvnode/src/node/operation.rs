@@ -215,6 +215,8 @@ pub(crate) struct ReplicaExplanation {
     pub stamp: Option<Stamp>,
     /// Whether the replica holds a tombstone.
     pub tombstone: bool,
+    /// Whether the replica holds a value whose TTL has passed.
+    pub expired: bool,
     pub latency: Option<Duration>,
     /// Number of hints that this node holds for the replica.
     pub hints: u64,

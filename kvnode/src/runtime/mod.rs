@@ -3,6 +3,7 @@
 //! All other modules go through it, so that shutdown, panics and time are handled in one place. It knows nothing about
 //! nodes. The parts that kvctl also needs are in the crate `kvnode_runtime`.
 
+pub(crate) mod cluster_name;
 pub(crate) mod descriptors;
 pub mod expiry;
 pub mod log;

@@ -4,8 +4,8 @@ mock_provider "aws" {
   mock_data "aws_caller_identity" {
     defaults = { account_id = "123456789012" }
   }
-  mock_data "aws_region" {
-    defaults = { endpoint = "ec2.us-east-1.amazonaws.com" }
+  mock_data "aws_service" {
+    defaults = { region = "us-east-1" }
   }
 }
 
@@ -61,5 +61,5 @@ run "another_region" {
     zones  = { eu-west-1a = { private_cidr = "10.0.0.0/19", public_cidr = "10.0.96.0/19" } }
   }
 
-  expect_failures = [data.aws_region.provider]
+  expect_failures = [data.aws_service.provider]
 }

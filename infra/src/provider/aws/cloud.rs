@@ -12,6 +12,7 @@ use futures_util::future::try_join_all;
 
 use super::client::clients::AwsClients;
 use super::client::rate_limit::pause;
+use super::client::retry::Patience;
 use super::ec2::{consistency, network_acl_association};
 use super::elb::{load_balancer, target_registration};
 use super::material::{MAX_ARTIFACT_BYTES, MaterialSource};
@@ -174,8 +175,19 @@ impl Aws {
         bucket::release(&self.clients, name).await
     }
 
-    /// Runs the queries that `is_chosen` selects, without checking that their results are consistent.
+    /// Runs the queries that `is_chosen` selects, without checking that their results are consistent. Just after a
+    /// resource was created or deleted, one read may find it and the next one not. All queries are then repeated.
     async fn observe_once(
+        &self,
+        cluster: &str,
+        desired: &[DesiredResource],
+        is_chosen: impl Fn(&ObservationQuery<'_>) -> bool,
+    ) -> Result<ObservedCluster, CloudFailure> {
+        let attempt = || self.run_queries(cluster, desired, &is_chosen);
+        self.clients.retry_on(Patience::Brief, &[FailureClass::Gone], attempt).await
+    }
+
+    async fn run_queries(
         &self,
         cluster: &str,
         desired: &[DesiredResource],

@@ -1,4 +1,4 @@
-//! Checks the targets' health as the load balancer sees it, and finds other target groups that hold a node.
+//! Checks that the load balancer admits clients and has healthy targets, and finds other target groups that hold a node.
 //!
 //! An unhealthy target is suppressed if another check reports the cause, such as a stopped instance or wrong
 //! forwarding. `attributes` checks the load balancer's configuration.
@@ -47,6 +47,17 @@ pub(super) const CHECKS: &[Check] = &[
         queries: &[SnapshotQuery::TargetGroups],
         ..Check::base(Topic::LoadBalancer, &[Kind::Instance, Kind::TargetGroup], check_foreign_target_groups)
     },
+    Check {
+        id: "KV-LB-013",
+        severity: Severity::Medium,
+        title: "a public load balancer admits public addresses",
+        rationale: "Its name resolves to its public addresses, so even a client in the VPC arrives from a public one. \
+        Private blocks in client_cidrs then admit nobody.",
+        fix: "set `load_balancer: internal`, or add the clients' public addresses to client_cidrs; if all clients \
+        connect to the nodes directly, add a waiver",
+        example: "load balancer kvstore-dev-alb is public, but client_cidrs has only private addresses",
+        ..Check::base(Topic::LoadBalancer, &[Kind::LoadBalancer], check_clients)
+    },
 ];
 
 /// The state of a target to which no rule forwards.
@@ -79,6 +90,12 @@ fn check_target_health(check: &Check, context: &CheckContext<'_>) -> Vec<Finding
         });
     }
     findings
+}
+
+fn check_clients(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {
+    let balancers = context.compared.kept.values().filter(|kept| kept.found.kind() == Kind::LoadBalancer);
+    let finding = |kept| check.finding(FindingSubject::kept(kept), &["clients"], &ResourceDefect::NoClients { kept });
+    balancers.filter(|_| context.network.balancer_admits_nobody()).map(finding).collect()
 }
 
 fn check_foreign_target_groups(check: &Check, context: &CheckContext<'_>) -> Vec<Finding> {

@@ -74,7 +74,7 @@ impl Defect for NetworkDefect<'_> {
                 "move their resources to another VPC, then remove the blocks (aws ec2 disassociate-vpc-cidr-block)"
             }
             Self::PropagatedRoute { .. } => {
-                "stop advertising this block to the VPN gateway, or turn off route propagation for the table"
+                "stop advertising this block to the VPN gateway or route server, or turn off route propagation for the table"
             }
             _ => return None,
         };

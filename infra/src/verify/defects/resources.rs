@@ -48,6 +48,8 @@ pub(in crate::verify) enum ResourceDefect<'a> {
     UnmanagedInstance { id: &'a str, interface: &'a Interface, subnet: &'a str },
     #[error("target group {} {}, and holds {}", .group.name, describe_balancers(&.group.balancers), list_truncated(.targets))]
     ForeignTargets { group: &'a ForeignTargetGroup, targets: &'a [String] },
+    #[error("{} is public, but client_cidrs has only private addresses", resource_label(.kept))]
+    NoClients { kept: &'a MatchedResource<'a> },
     #[error("the policy of bucket {bucket} grants access to {}", list_truncated(.principals))]
     SharedBucket { bucket: &'a str, principals: &'a [String] },
     #[error("bucket {bucket} does not block all public access")]

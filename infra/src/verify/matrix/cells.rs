@@ -70,6 +70,7 @@ struct Classifier<'a> {
     /// The requests that are dropped, or whose replies are.
     failing: PacketSet,
     hidden: PacketSet,
+    balancer_admits_nobody: bool,
 }
 
 type Parts = Vec<(TrafficState, PacketSet)>;
@@ -86,6 +87,7 @@ impl<'a> Classifier<'a> {
             blocked: PacketSet::union_of(obstacles.filter(|one| one.effect == Effect::Drops).map(|one| &one.requests)),
             failing: delivery.requests(|obstacle| obstacle.effect == Effect::Drops),
             hidden: delivery.requests(|obstacle| obstacle.effect == Effect::Hides),
+            balancer_admits_nobody: network.balancer_admits_nobody(),
         }
     }
 
@@ -128,7 +130,8 @@ impl<'a> Classifier<'a> {
     /// Returns the entries of one cell. `row` is the index of `source`.
     fn cell(&self, row: usize, source: &Source, receiver: &Receiver<'_>) -> Vec<TrafficEntry> {
         let mut entries = Vec::new();
-        for IntendedRule { form, .. } in &receiver.intended {
+        let has_clients = receiver.role != Role::LoadBalancer || !self.balancer_admits_nobody;
+        for IntendedRule { form, .. } in receiver.intended.iter().filter(|_| has_clients) {
             let packets = form.packets(Direction::In, &receiver.addresses).intersection(&source.packets);
             entries.extend(entry(row, receiver.role, Some(form), self.intended(form, source, &packets)));
         }

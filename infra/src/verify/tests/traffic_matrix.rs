@@ -200,12 +200,27 @@ fn unrelated_drift_does_not_hide_block_public_access() {
 }
 
 #[test]
-fn internet_gateway_brings_no_private_client() {
-    let fixture =
-        VerifyFixture::of(NetworkSpec { client_cidrs: vec!["192.168.0.0/16".to_owned()], ..Default::default() });
+fn public_load_balancer_has_no_private_client() {
+    let with_clients = |blocks: &[&str], load_balancer: &str| {
+        let client_cidrs = blocks.iter().map(|block| (*block).to_owned()).collect();
+        VerifyFixture::of(NetworkSpec {
+            client_cidrs,
+            load_balancer: Some(load_balancer.to_owned()),
+            ..Default::default()
+        })
+    };
+    let checks = |fixture: &VerifyFixture| Vec::from_iter(super::finding_check_ids(&fixture.report()));
 
-    assert!(table(&fixture).contains("192.168.0.0/16  (tcp/8080)"), "{}", table(&fixture));
-    assert_eq!(fixture.report().findings, Vec::new());
+    let mixed = with_clients(&["192.168.0.0/16", "198.51.100.0/24"], "public");
+    assert!(table(&mixed).contains("192.168.0.0/16   (tcp/8080)") && checks(&mixed).is_empty(), "{}", table(&mixed));
+
+    for block in ["10.0.0.0/16", "10.0.0.0/8", "192.168.0.0/16", "100.64.0.0/10"] {
+        let fixture = with_clients(&[block], "public");
+        let matrix = serde_json::to_value(TrafficMatrix::of(fixture.observed_network())).expect("JSON");
+        assert!(matrix.as_array().expect("entries").iter().all(|entry| entry["to"] != "load-balancer"), "{matrix}");
+        assert_eq!(checks(&fixture), ["KV-LB-013"], "{block}");
+        assert!(checks(&with_clients(&[block], "internal")).is_empty(), "{block}");
+    }
 }
 
 #[test]

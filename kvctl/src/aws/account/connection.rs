@@ -354,6 +354,7 @@ pub(crate) fn apply_settings(session: &Session, options: &mut AwsOptions) {
     let settings = &session.settings.aws;
     options.ca_bundle.clone_from(&settings.ca_bundle);
     options.loopback_only = settings.loopback_only;
+    options.haste = settings.haste;
     options.rate = settings.rate.unwrap_or(options.rate);
     options.call_timeout = settings.call_timeout.unwrap_or(options.call_timeout);
 }

@@ -138,3 +138,8 @@ pub(crate) struct DownSummary<'a> {
     pub(crate) calls: usize,
     pub(crate) seconds: f64,
 }
+
+/// Describes a cluster whose resources `down` has deleted.
+pub(crate) const fn describe_end(data_deleted: bool) -> &'static str {
+    if data_deleted { "is gone" } else { "is down, and its data is kept" }
+}

@@ -7,12 +7,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use backon::{ExponentialBuilder, Retryable as _};
 use certificates::write_private;
 use infra::apply::ApplyClock;
 use infra::network::Network;
 use infra::plan::with_manager_tag;
-use infra::provider::{CloudFailure, FailureClass};
+use infra::provider::CloudFailure;
 use infra::terraform::{KVCTL, TERRAFORM};
 use infra::topology::NodeName;
 
@@ -47,9 +46,6 @@ const TRUST_ENTRY: &str = "trust";
 const BALANCER_ENTRY: &str = "load-balancer";
 /// The time allowed for a reimported certificate to reach the load balancer. AWS does not report when it has.
 const BALANCER_PROPAGATION: Duration = Duration::from_secs(180);
-/// Attempts per call on throttling or transient errors. The delay starts at [`FIRST_RETRY_DELAY`] and doubles.
-const MAX_ATTEMPTS: usize = 6;
-const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The undelivered items, as parameter paths relative to the cluster's prefix.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -240,7 +236,7 @@ pub(crate) async fn deliver_closed_start_mark(
     is_wanted: bool,
     has_parameters: bool,
 ) -> Result<(), CommandError> {
-    let AwsCommand { session, target, transaction } = command;
+    let AwsCommand { target, transaction, .. } = command;
     if !is_wanted && !secrets::has_closed_start_mark(&target.dir) {
         return Ok(());
     }
@@ -259,7 +255,13 @@ pub(crate) async fn deliver_closed_start_mark(
 
     let name = target.network.parameter(TOKENS_ENTRY);
     let renew = async || connected.cloud.renew_parameter(&name, TOKENS_ENTRY).await;
-    with_retries(session, renew).await.map(drop).map_err(|error| failure::from_call(&error, &target.network, DURING_UP))
+    connected
+        .cloud
+        .clients()
+        .retry_change(renew)
+        .await
+        .map(drop)
+        .map_err(|error| failure::from_call(&error, &target.network, DURING_UP))
 }
 
 /// Writes the pending items to AWS and makes the instances reload them. Returns the running nodes that have done so.
@@ -273,7 +275,7 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
 
     for path in pending.parameters() {
         let renew = async || connected.cloud.renew_parameter(&network.parameter(&path), &path).await;
-        with_retries(session, renew).await.map_err(failed)?;
+        connected.cloud.clients().retry_change(renew).await.map_err(failed)?;
     }
 
     // A failed import of the load balancer's certificate is reported last, so that the nodes still learn of a revoked
@@ -284,7 +286,7 @@ async fn deliver(command: AwsCommand<'_>, connected: &AwsConnection) -> Result<V
         let has_terraform = target.pinned.as_ref().is_some_and(|location| location.engine == AwsEngine::Terraform);
         let desired = with_manager_tag(if has_terraform { TERRAFORM } else { KVCTL }, &connected.desired);
         let reimport = async || connected.cloud.reimport_certificate(&desired).await;
-        reimported = with_retries(session, reimport).await.map(drop);
+        reimported = connected.cloud.clients().retry_change(reimport).await.map(drop);
     }
 
     let time_scale = session.settings.aws.haste;
@@ -331,17 +333,6 @@ async fn reload_instances(instances: &InstanceList<'_>, pending: &PendingItems) 
     }
 
     Ok(running.into_iter().collect())
-}
-
-/// Runs an AWS call, retrying with exponential backoff on throttling and transient errors.
-pub(crate) async fn with_retries<T>(
-    session: &Session,
-    call: impl AsyncFn() -> Result<T, CloudFailure>,
-) -> Result<T, CloudFailure> {
-    let clock = RunClock::start(session.settings.aws.haste);
-    let backoff = ExponentialBuilder::new().with_min_delay(FIRST_RETRY_DELAY).with_max_times(MAX_ATTEMPTS - 1);
-    let attempts = (|| call()).retry(backoff).sleep(move |delay| async move { clock.sleep(delay).await });
-    attempts.when(|failure| matches!(failure.class, FailureClass::Throttled | FailureClass::Transient)).await
 }
 
 #[cfg(test)]

@@ -10,9 +10,7 @@ use infra::resource::{Bucket, Kind, ResourceKey};
 
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::account::failure::{self, CommandStage};
-use crate::aws::nodes::credentials::with_retries;
 use crate::error::CommandError;
-use crate::session::Session;
 
 /// Removes the buckets that stay from `observed`, so that no plan deletes them. Returns their names and the reasons.
 pub(crate) async fn exclude(
@@ -45,13 +43,12 @@ pub(crate) async fn exclude(
 
 /// Deletes what the engines put into a kept bucket.
 pub(crate) async fn delete_managed_contents(
-    session: &Session,
     target: &AwsTarget,
     connected: &AwsConnection,
     bucket: &str,
     stage: CommandStage,
 ) -> Result<(), CommandError> {
-    let released = with_retries(session, async || connected.cloud.release_bucket(bucket).await).await;
+    let released = connected.cloud.clients().retry_change(|| connected.cloud.release_bucket(bucket)).await;
     released.map_err(|failure| failure::from_call(&failure, &target.network, stage))
 }
 

@@ -8,7 +8,6 @@ use infra::provider::aws::upgrade_role;
 use infra::resource::Kind;
 
 use crate::aws::account::connection::AwsConnection;
-use crate::aws::nodes::credentials::with_retries;
 use crate::session::Session;
 
 pub(crate) async fn upgrade(session: &Session, network: &Network, connected: &AwsConnection) {
@@ -23,7 +22,7 @@ pub(crate) async fn upgrade(session: &Session, network: &Network, connected: &Aw
         Err(failure) => return session.ui.warn(format!("warning: the nodes' role was not checked: {failure}")),
     };
     for upgrade in RoleUpgrade::find(desired, &observed) {
-        if let Err(failure) = with_retries(session, async || upgrade_role(cloud.clients(), &upgrade).await).await {
+        if let Err(failure) = cloud.clients().retry_change(|| upgrade_role(cloud.clients(), &upgrade)).await {
             session.ui.warn(format!(
                 "warning: the nodes' role was not updated, so it {}: {failure}; run `kvctl cluster up` once with the \
                  policy part `setup`",

@@ -83,15 +83,17 @@ pub(super) fn record_store(session: &Session, target: &AwsTarget, account: &str)
 fn bucket_tags(target: &AwsTarget, bucket_name: &str) -> Tags {
     let draft = target.network.draft();
     let standard_tags = [
-        ("Environment", draft.environment.as_str()),
-        ("Project", &draft.project),
-        ("Region", &draft.region),
+        ("Region", draft.region.as_str()),
         ("Name", bucket_name),
         (CLUSTER_TAG, target.name.as_str()),
         (ROLE_TAG, "state"),
     ];
 
-    draft.tags.clone().into_iter().chain(standard_tags.map(|(key, value)| (key.to_owned(), value.to_owned()))).collect()
+    draft
+        .descriptive_tags()
+        .into_iter()
+        .chain(standard_tags.map(|(key, value)| (key.to_owned(), value.to_owned())))
+        .collect()
 }
 
 impl RemoteState {
@@ -261,7 +263,7 @@ impl RemoteState {
     /// Sets up the bucket of the record. Returns false if this identity may not, and has asked to run without a lock.
     /// A cluster with deletion protection always needs the bucket, because the record stores that setting.
     async fn create_bucket(&mut self) -> Result<bool, CommandError> {
-        let reason = match self.store.ensure_bucket(self.clients(), async || self.pause().await).await {
+        let reason = match Box::pin(self.store.bucket.ensure(self.clients())).await {
             Ok(()) => {
                 self.has_bucket = true;
                 self.session.ui.note(format!("the state of {} is kept in {}", self.target.name, self.store.url()));

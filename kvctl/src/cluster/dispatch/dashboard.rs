@@ -6,8 +6,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::inspect::inspect;
 use super::target::Target;
-use crate::lifecycle::health::dashboard::{ClusterManager, ManagedState};
-use crate::lifecycle::health::status::ClusterAssessment;
+use crate::lifecycle::health::dashboard::{ClusterManager, ManagedState, ProviderView};
 use crate::lifecycle::layout::Provider;
 use crate::lifecycle::unfinished::Unfinished;
 use crate::session::Session;
@@ -29,19 +28,25 @@ impl<'a> DashboardManager<'a> {
 impl ClusterManager for DashboardManager<'_> {
     fn state(&self) -> Option<ManagedState> {
         let cluster = inspect(self.session, self.target).ok()?;
+        // A cluster that does not exist is inspected as `up` would create it.
+        if !cluster.dir.root().exists() {
+            return None;
+        }
+
         let unfinished = Unfinished::load(&cluster.dir);
         Some(ManagedState { dir: cluster.dir, specification: cluster.desired, unfinished })
     }
 
     /// After a failure the dashboard keeps the nodes' own advice, as `cluster status` does for a remote cluster.
-    fn assess(&self) -> LocalBoxFuture<'_, Option<ClusterAssessment>> {
+    fn assess(&self) -> LocalBoxFuture<'_, ProviderView> {
         let Self { session, target: Target { request, .. }, provider } = self;
         Box::pin(async move {
-            match provider {
-                Provider::Local => local::assess(session, request).await.ok(),
-                Provider::Hosts => hosts::assess(session, request).await.ok(),
-                Provider::Aws => aws::assess(session, request).await.ok().flatten(),
-            }
+            let assessment = match provider {
+                Provider::Local => local::assess(session, request).await.map(Some),
+                Provider::Hosts => hosts::assess(session, request).await.map(Some),
+                Provider::Aws => aws::assess(session, request).await,
+            };
+            assessment.map(ProviderView::of).unwrap_or_default()
         })
     }
 }

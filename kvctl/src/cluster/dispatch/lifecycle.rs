@@ -138,11 +138,12 @@ pub(crate) async fn down(session: &Session, target: &Target, options: &DownOptio
     if options.skip_unreachable && provider != Provider::Hosts {
         return Err(CommandError::usage("--skip-unreachable is for clusters on hosts").hint("leave it out"));
     }
-    match provider {
+    let result = match provider {
         Provider::Local => local::down(session, &target.request, options).await,
         Provider::Hosts => hosts::down(session, &target.request, options).await,
         Provider::Aws => aws::down(session, &target.request, options).await,
-    }
+    };
+    result.map_err(|error| if options.delete_data { session.ui.caller.keep_deleting_data(error) } else { error })
 }
 
 /// Reports the health of a cluster, also of one that is known only by its API.

@@ -20,6 +20,8 @@ use crate::ui::progress::{ProgressDisplay, ProgressTask};
 /// Interval between polls of the ring.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a poll waits for one member before it asks the next.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a receiving node may be down before the wait fails. A restart takes less.
 const RECEIVER_DOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a wait without a deadline lasts while the change is stalled or no node responds.
@@ -29,8 +31,9 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts ring changes and waits for them, showing progress.
 pub(crate) struct RingChangeMonitor<'a> {
-    /// A client that may connect to any node of the ring.
-    pub(crate) client: &'a Client,
+    /// One client that may connect to any node of the ring, or one for each of several members. The first one starts
+    /// a change. There must be at least one.
+    pub(crate) clients: &'a [Client],
     pub(crate) progress: &'a ProgressDisplay,
     /// The deadline of the wait. The nodes continue the change after it.
     pub(crate) deadline: Option<Instant>,
@@ -43,15 +46,16 @@ impl RingChangeMonitor<'_> {
     /// The change is refused, or no node responds.
     pub(crate) async fn begin(&self, request: &RingChangeRequest) -> Result<RingChangeResponse, CommandError> {
         let task = self.progress.task("ring");
+        let client = &self.clients[0];
         let retry_deadline = clock::monotonic_now() + DISCOVERY_TIMEOUT;
         loop {
-            match self.client.change_ring(request).await {
+            match client.change_ring(request).await {
                 Ok(begun) => return Ok(begun),
-                Err(error) if clock::monotonic_now() < retry_deadline && is_retryable(self.client, &error).await => {
+                Err(error) if clock::monotonic_now() < retry_deadline && is_retryable(client, &error).await => {
                     let reason = error.problem().map_or_else(|| error.to_string(), |problem| problem.detail.clone());
                     task.waiting(&reason);
                 }
-                Err(error) => return Err(refusal_error_with_ring(self.client, error).await),
+                Err(error) => return Err(refusal_error_with_ring(client, error).await),
             }
             clock::sleep(POLL_INTERVAL).await;
         }
@@ -63,15 +67,14 @@ impl RingChangeMonitor<'_> {
     /// The deadline passed, the rebalance was aborted or has long been stalled, or a receiving node is down.
     pub(crate) async fn await_stable(&self, begun: Option<&RingChangeResponse>) -> Result<RingDocument, CommandError> {
         let task = self.progress.task("moving");
-        let min_epoch = begun.map_or(0, |begun| begun.epoch);
+        let mut poll = RingPoll { clients: self.clients, turn: 0, min_epoch: begun.map_or(0, |begun| begun.epoch) };
         let mut receivers = ReceiverWatch::default();
         let mut transfers = TransferWatch::new(clock::monotonic_now());
         loop {
             let now = clock::monotonic_now();
 
-            let waiting_for = match self.client.ring().await {
-                Ok(ring) if ring.epoch < min_epoch => "a node to adopt the epoch".to_owned(),
-                Ok(ring) => {
+            let waiting_for = match poll.next().await {
+                Ok((client, ring)) => {
                     let Some(change) = &ring.change else {
                         task.done(&format!("rebalance finished, epoch {}", ring.epoch));
                         return Ok(ring);
@@ -85,11 +88,11 @@ impl RingChangeMonitor<'_> {
                         return Err(receiver_down_error(&node));
                     }
 
-                    transfers.refresh(self.client, now).await;
+                    transfers.refresh(client, now).await;
                     describe_progress(&ring, begun) + &transfers.text
                 }
                 // A failed poll is shown, but does not end the wait.
-                Err(error) => error.to_string(),
+                Err(reason) => reason,
             };
 
             // Without an explicit deadline, the wait lasts as long as the transfers make progress.
@@ -100,6 +103,41 @@ impl RingChangeMonitor<'_> {
             }
             wait(&task, &waiting_for).await;
         }
+    }
+}
+
+/// Asks the members for the ring in turn, so that one that is dead, hung or cut off cannot hold up the wait.
+struct RingPoll<'a> {
+    clients: &'a [Client],
+    turn: usize,
+    /// The newest epoch that is known to exist.
+    min_epoch: u64,
+}
+
+impl<'a> RingPoll<'a> {
+    /// Returns the first current ring with the client that reported it, or else the reason why there is none.
+    async fn next(&mut self) -> Result<(&'a Client, RingDocument), String> {
+        let mut reason = String::new();
+        for _ in self.clients {
+            let client = &self.clients[self.turn % self.clients.len()];
+            self.turn += 1;
+
+            let response = match self.clients {
+                // A single client fails over by itself, and needs its own timeout for that.
+                [_] => Some(client.ring().await),
+                _ => clock::until(clock::monotonic_now() + MEMBER_TIMEOUT, client.ring()).await,
+            };
+            reason = match response {
+                Some(Ok(ring)) if ring.epoch >= self.min_epoch => {
+                    self.min_epoch = ring.epoch;
+                    return Ok((client, ring));
+                }
+                Some(Ok(_)) => "a node to adopt the epoch".to_owned(),
+                Some(Err(error)) => error.to_string(),
+                None => "a node to respond".to_owned(),
+            };
+        }
+        Err(reason)
     }
 }
 

@@ -28,6 +28,9 @@ const REPAIR_START_DELAY: Duration = Duration::from_secs(15);
 /// How long GC may make no progress while a disk is full.
 const MAX_IDLE: Duration = Duration::from_secs(30);
 
+/// How long a node may stay unreachable before the command gives up. A restart takes less.
+const MAX_SILENCE: Duration = Duration::from_secs(60);
+
 #[derive(Serialize)]
 pub(crate) struct NodeCompaction {
     pub(crate) name: String,
@@ -144,9 +147,10 @@ async fn await_gc(
 ) -> Result<Vec<DeletesDocument>, CommandError> {
     let began = clock::monotonic_now();
     let mut statuses = vec![None::<DeletesDocument>; clients.len()];
+    let mut responded_at = vec![began; clients.len()];
     let mut progressed_at = began;
     loop {
-        let stuck_full_nodes = poll_gc(clients, began, &mut statuses, &mut progressed_at).await;
+        let stuck_full_nodes = poll_gc(clients, began, &mut statuses, &mut responded_at, &mut progressed_at).await;
 
         let is_unfinished =
             |status: &Option<DeletesDocument>| status.is_none_or(|status| status.forgotten_up_to_micros < up_to_micros);
@@ -156,6 +160,12 @@ async fn await_gc(
 
         if !stuck_full_nodes.is_empty() {
             return Err(full_disks_error(&stuck_full_nodes));
+        }
+        if let Some(silent) = responded_at.iter().position(|at| at.elapsed() >= MAX_SILENCE) {
+            let reason = format!("{} does not respond, and tombstone GC needs every node", clients[silent].0);
+            return Err(
+                CommandError::new(Exit::Partial, reason).hint("see: kvctl cluster status; then run: kvctl compact")
+            );
         }
         let (name, _) = &clients[first_unfinished];
         if deadline.is_some_and(|deadline| clock::monotonic_now() >= deadline) {
@@ -168,12 +178,13 @@ async fn await_gc(
     }
 }
 
-/// Updates each node's entry in `statuses`, and `progressed_at` if any node has made progress. Returns the nodes whose
+/// Updates each node's entries in `statuses` and `responded_at`, and `progressed_at` if any node has made progress. Returns the nodes whose
 /// full disks hold GC up. `began` is the start of the wait.
 async fn poll_gc(
     clients: &[(String, Client)],
     began: Instant,
     statuses: &mut [Option<DeletesDocument>],
+    responded_at: &mut [Instant],
     progressed_at: &mut Instant,
 ) -> Vec<String> {
     let reports = join_all(clients.iter().map(|(_, client)| client.cluster())).await;
@@ -182,6 +193,7 @@ async fn poll_gc(
         let (name, _) = &clients[index];
         // A node that does not respond may be restarting, and then drops its tombstones afterwards.
         let Ok(node) = report.map(|report| report.this_node) else { continue };
+        responded_at[index] = clock::monotonic_now();
 
         // GC first needs every node to store the writes that it missed, so a running repair is progress too.
         let is_repairing = node.repair.as_ref().is_some_and(|repair| repair.running);

@@ -69,7 +69,7 @@ pub(crate) async fn run(
 
     let progress = session.ui.progress();
     let deadline = options.timeout.map(|timeout| clock::monotonic_now() + timeout);
-    let monitor = RingChangeMonitor { client, progress: &progress, deadline };
+    let monitor = RingChangeMonitor { clients: std::slice::from_ref(client), progress: &progress, deadline };
     // Given an epoch, the nodes refuse the request if the ring has changed since the preview. A change that is already
     // running advances the epoch itself, and requesting it again starts nothing new.
     let epoch = if is_moving { None } else { Some(preview.epoch) };

@@ -32,6 +32,8 @@ pub(crate) async fn force(
     let deadline = timeout.map(|timeout| clock::monotonic_now() + timeout);
     // The monitor needs only the epoch to wait for. A recovery plans no moves, so the other fields are empty.
     let begun = RingChangeResponse { epoch: forced.epoch, moves: 0, nodes: [].into(), loses: None };
-    RingChangeMonitor { client, progress: &session.ui.progress(), deadline }.await_stable(Some(&begun)).await?;
+    RingChangeMonitor { clients: std::slice::from_ref(client), progress: &session.ui.progress(), deadline }
+        .await_stable(Some(&begun))
+        .await?;
     Ok(forced)
 }

@@ -97,7 +97,7 @@ impl Unfinished {
         }
 
         if self.repairs.is_down {
-            let advice = "to finish it: kvctl cluster down; to bring the cluster back: kvctl cluster up";
+            let advice = "to finish it, adding --delete-data if you used that: kvctl cluster down; to bring the cluster back: kvctl cluster up";
             add("down", "`cluster down` is running or was interrupted, so scheduled repairs are off", advice);
         } else if self.is_first_start {
             add("up", "the first `cluster up` is running or has stopped early", CONTINUE_UP);

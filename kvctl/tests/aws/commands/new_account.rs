@@ -128,7 +128,11 @@ fn first_launch_waits_for_the_validation_of_the_account() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "zones: [us-east-1a]\nreplicas: 1\naccept_zone_outage: true\n");
 
-    bed.client().configure(&json!({ "unverified_launches": 10_000 }));
+    bed.client().configure(&json!({ "account_blocked": true }));
+    let run = bed.kvctl(UP);
+    assert!(run.exits(1).stderr.contains("ask AWS Support") && !run.stderr.contains("bug"), "{run}");
+
+    bed.client().configure(&json!({ "account_blocked": false, "unverified_launches": 10_000 }));
     let run = bed.kvctl(UP);
     let advice = &run.exits(14).stderr;
     assert!(

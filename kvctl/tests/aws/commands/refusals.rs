@@ -191,3 +191,56 @@ fn preflight_rejects_binary_for_wrong_architecture() {
         run_expecting_refusal(&bed, line, Vec::new(), 13, &expected);
     }
 }
+
+#[test]
+fn public_load_balancer_with_only_private_clients_is_refused_where_it_would_begin() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let run = |keys: &str, command: &str| {
+        write_spec(&bed, &format!("replicas: 2\naccept_zone_outage: true\nbackups: off\n{keys}"));
+        bed.kvctl_with(&format!("cluster {command} -f cluster.yaml --yes"), Vec::new(), 0)
+    };
+    let (two_zones, private) = ("zones: [us-east-1a, us-east-1b]\n", "client_cidrs: [10.0.0.0/16]\n");
+    let assert_refused = |keys: &str| {
+        for command in ["plan", "up"] {
+            assert_refusal(&bed, &run(keys, command), 13, &["admits nobody", "load_balancer: internal"]);
+        }
+    };
+
+    assert_refused(&format!("{two_zones}{private}"));
+    run(&format!("{two_zones}client_cidrs: [10.0.0.0/16, 198.51.100.0/24]\n"), "plan").exits(10);
+    run(&format!("{two_zones}{private}load_balancer: internal\n"), "up").exits(0);
+    assert_refused(&format!("{two_zones}{private}"));
+    bed.kvctl(DOWN).exits(0);
+
+    run(two_zones, "up").exits(0);
+    assert_refused(&format!("{two_zones}{private}"));
+    bed.kvctl(DOWN).exits(0);
+
+    // Without a load balancer the blocks are right, and a further zone is a change of something else.
+    let two_zones =
+        "zones: [us-east-1a, {name: us-east-1b, private_cidr: 10.0.200.0/24, public_cidr: 10.0.201.0/24}]\n";
+    let one_zone = "zones: [{name: us-east-1a, private_cidr: 10.0.0.0/24, public_cidr: 10.0.1.0/24}]\n";
+    run(&format!("{one_zone}nodes_per_zone: 2\n{private}"), "up").exits(0);
+    let grown = run(&format!("{two_zones}nodes_per_zone: 2\n{private}"), "plan");
+    assert!(grown.exit != 13 && grown.stderr.contains("warning: the load balancer is public"), "{grown}");
+}
+
+#[test]
+fn advice_after_a_failed_down_deletes_what_was_asked_for() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    let empty = bed.inventory().lines;
+    write_spec(&bed, &format!("{}backups: off\n", super::defaults::ONE_NODE));
+    bed.kvctl("cluster up -f cluster.yaml --yes").exits(0);
+
+    let fail_and_follow_advice = |line: &str, action: &'static str| {
+        let failed = bed.kvctl_with(line, vec![reject_rule(action, 403, "UnauthorizedOperation", "no")], 0);
+        let advice = failed.exits(15).stderr.rsplit_once("run kvctl ").and_then(|(_, rest)| rest.split_once(" again"));
+        bed.kvctl_with(&format!("{} --yes", advice.expect("a command").0), Vec::new(), 0)
+    };
+    let kept = fail_and_follow_advice("cluster down --yes", "DeleteVpc");
+    assert!(kept.exits(0).stdout.contains("its data is kept") && !kept.stdout.contains("dev is gone"), "{kept}");
+
+    let deleted = fail_and_follow_advice(DOWN, "DeleteVolume");
+    assert!(deleted.exits(0).stdout.contains("dev is gone"), "{deleted}");
+    assert_eq!(bed.inventory().lines, empty);
+}

@@ -238,3 +238,30 @@ fn down_names_the_snapshots_that_it_leaves() {
     let denied = vec![reject_rule("DescribeSnapshots", 403, "UnauthorizedOperation", "You may not.")];
     assert_eq!(left_and_deleted(denied), (Value::Null, false));
 }
+
+/// Creates a cluster with the organisation's own values for two default tags, changes them, and deletes the cluster.
+pub(crate) fn set_environment_and_project_tags(bed: &AwsTestBed, keys: &str, kvctl: impl Fn(&str) -> KvctlRun) {
+    for (environment, project) in [("Production", "Shop"), ("Staging", "Other")] {
+        let tags = format!("tags: {{Environment: {environment}, Project: {project}}}\n");
+        write_spec(bed, &format!("{keys}{tags}"));
+        kvctl("cluster up -f cluster.yaml --yes").exits(0);
+        kvctl("cluster plan -f cluster.yaml").exits(0);
+        kvctl("verify tags").exits(0);
+
+        let inventory = bed.inventory();
+        let own: Vec<_> = inventory.tags.iter().filter(|(_, tags)| tags.contains_key("kvstore:role")).collect();
+        let is_stale = |(_, tags): &&&(String, crate::inventory::Tags)| {
+            tags["kvstore:role"] != "state" && (tags["Environment"] != environment || tags["Project"] != project)
+        };
+        assert!(own.len() > 10);
+        assert_eq!(own.iter().find(is_stale), None);
+    }
+    kvctl("cluster down kvstore-dev --delete-data --yes").exits(0);
+}
+
+#[test]
+fn organisations_environment_and_project_tags_are_set() {
+    let Some(bed) = AwsTestBed::start() else { return };
+    bed.enforce_policy_parts(crate::harness::ALL_POLICY_PARTS, "");
+    set_environment_and_project_tags(&bed, super::defaults::ONE_NODE, |line| bed.kvctl(line));
+}

@@ -179,3 +179,20 @@ fn reset_clears_resources_and_settings() {
     client.reset();
     assert_eq!(count_vpcs(client), before);
 }
+
+#[test]
+fn stale_answers_miss_a_creation_and_a_deletion_once() {
+    let Some(bed) = crate::harness::AwsTestBed::start() else { return };
+    let client = bed.client();
+    client.configure(&json!({ "stale": 1.0 }));
+    let twice = || [(); 2].map(|()| client.s3("GET", "/late?versioning", "").status);
+
+    assert_eq!(client.s3("PUT", "/late", "").status, 200);
+    assert_eq!(twice(), [404, 200]);
+    assert_eq!([(); 2].map(|()| client.s3("DELETE", "/late", "").status), [404, 204]);
+    assert_eq!(twice(), [200, 404]);
+
+    client.iam("CreateInstanceProfile", &[("InstanceProfileName", "slow")]).xml();
+    let read = || client.iam("GetInstanceProfile", &[("InstanceProfileName", "slow")]);
+    assert_eq!((read().code().as_str(), read().status), ("NoSuchEntity", 200));
+}

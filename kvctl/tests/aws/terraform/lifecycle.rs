@@ -1,6 +1,8 @@
 //! Creates and deletes the reference network with Terraform, including reruns, dry runs and kept data.
 
 use super::kit::{DOWN, STATE_BUCKET, TerraformTestBed, UP};
+use crate::commands::references::write_spec;
+use crate::commands::{defaults, used_account};
 use crate::network::reference_lines;
 use crate::terminal::TerminalRun;
 use crate::{backups, harness};
@@ -129,4 +131,38 @@ fn down_keeps_backups_also_with_force_destroy_in_the_state() {
     assert_eq!([&path, &beside_state].map(|key| client.s3("GET", key, "").status), [404, 200]);
     // The other engine can reuse the bucket too.
     lab.kvctl(harness::UP).exits(0);
+}
+
+#[test]
+#[ignore = "deep: terraform"]
+fn works_in_a_region_that_is_newer_than_terraform_and_through_stale_answers() {
+    const REGION: &str = "ap-southeast-6";
+    let Some(lab) = TerraformTestBed::start() else { return };
+    // The emulator has no public image parameters in new regions.
+    let image = lab
+        .bed
+        .client()
+        .in_region(REGION)
+        .ec2("RegisterImage", &[("Name", "any"), ("Architecture", "x86_64"), ("RootDeviceName", "/dev/xvda")]);
+    let keys = format!("region: {REGION}\nzones: [{REGION}a]\nreplicas: 1\naccept_zone_outage: true\n");
+    write_spec(&lab.bed, &format!("{keys}image: {}\n", image.value("imageId")));
+    lab.bed.client().configure(&serde_json::json!({ "stale": 0.7 }));
+
+    lab.kvctl("cluster up -f cluster.yaml --engine terraform --skip-preflight --yes").exits(0);
+    lab.kvctl(DOWN).exits(0);
+
+    assert!(lab.bed.client().settings()["stale_answers"].as_u64() > Some(5));
+    assert!(!lab.bed.client().in_region(REGION).ec2("DescribeVpcs", &[]).body.contains("kvstore-dev"));
+}
+
+#[test]
+#[ignore = "deep: terraform"]
+fn organisations_environment_and_project_tags_are_set() {
+    let Some(lab) = TerraformTestBed::start() else { return };
+    let kvctl = |line: &str| lab.kvctl(&line.replace("cluster.yaml", "cluster.yaml --engine terraform"));
+    used_account::set_environment_and_project_tags(&lab.bed, defaults::ONE_NODE, kvctl);
+
+    let inventory = lab.bed.inventory();
+    let (_, tags) = inventory.tags.iter().find(|(whose, _)| whose.ends_with(STATE_BUCKET)).expect("the shared bucket");
+    assert_eq!(tags["Project"], "kvstore");
 }

@@ -104,7 +104,7 @@ fn an_allow_list_applies_to_an_account_and_to_a_cluster() {
     let write = |more: &str| {
         std::fs::write(
             bed.file("cluster.yaml"),
-            format!("provider: aws\nclient_cidrs: [10.0.0.0/8]\n{ALLOW_LIST}{more}"),
+            format!("provider: aws\nload_balancer: internal\nclient_cidrs: [10.0.0.0/8]\n{ALLOW_LIST}{more}"),
         )
         .expect("written");
     };

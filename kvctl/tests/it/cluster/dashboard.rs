@@ -4,7 +4,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
@@ -31,12 +31,16 @@ impl DashboardProcess {
     }
 
     pub(super) fn start_with(local: &LocalTestCluster, arguments: &str) -> Self {
-        let mut command = local.command(format!("dashboard -o json {arguments}").trim_end());
+        Self::of(&mut local.command(format!("dashboard -o json {arguments}").trim_end()))
+    }
+
+    /// Starts a `dashboard -o json`.
+    pub(super) fn of(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).spawn().expect("kvctl runs");
         let mut line = String::new();
         BufReader::new(child.stdout.take().expect("piped")).read_line(&mut line).expect("it tells its address");
         let reported: Value = serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line}"));
-        assert!(reported["cluster"] == "local" || !arguments.is_empty(), "{reported}");
+        assert!(reported["cluster"].is_string(), "{reported}");
         Self { child, link: reported["url"].as_str().expect("an address").to_owned() }
     }
 

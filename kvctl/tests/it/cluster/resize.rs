@@ -3,12 +3,14 @@
 //! Data moves first, no node in the ring is stopped, and an interrupted resize resumes.
 
 use std::process::Stdio;
+use std::time::Duration;
 
 use kvclient::types::RingChangeRequest;
 use kvclient::{Client, Config};
 use serde_json::Value;
 use testkit::wait::eventually;
 
+use super::background::BackgroundKvctl;
 use super::lifecycle::{check_keys, write_keys};
 use super::local::LocalTestCluster;
 
@@ -175,4 +177,28 @@ fn concurrent_ring_changes_have_one_winner() {
         return;
     }
     panic!("they never met");
+}
+
+#[test]
+#[ignore = "deep: resume"]
+fn a_resize_ends_although_any_one_member_crashes_during_the_move() {
+    for victim in ["a1", "b1"] {
+        let local = LocalTestCluster::started();
+        let keys: Vec<_> = (0..20_000).map(|number| format!("K{number}=1\n")).collect();
+        std::fs::write(local.path("keys.env"), keys.concat()).expect("written");
+        local.succeeds("kv import keys.env");
+        let pid = local.pids()[victim];
+
+        let mut command = local.command("cluster up --nodes-per-zone 2 --yes");
+        let mut up = BackgroundKvctl::spawn(&mut command, local.path("up.log"), Duration::from_secs(150));
+        eventually("the move has begun", || local.run("ring show -o json").stdout.contains("\"moving\""));
+        local.kill([&pid]);
+
+        assert_eq!(up.wait().code(), Some(14), "{}", up.output());
+        assert!(up.output().contains(&format!("{victim} is no longer running")), "{}", up.output());
+        local.succeeds(&format!("node start {victim}"));
+        local.succeeds("cluster up");
+        assert_eq!(partitions_per_node(&local).len(), 6);
+        assert_eq!(local.succeeds("kv count").trim(), "20000");
+    }
 }

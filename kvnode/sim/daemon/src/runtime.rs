@@ -2,6 +2,8 @@
 //!
 //! `clock` and `worker` have the interfaces of the modules of the same names in `kvnode::runtime`.
 
+#[path = "../../../src/runtime/cluster_name.rs"]
+pub(crate) mod cluster_name;
 #[path = "../../../src/runtime/expiry.rs"]
 pub mod expiry;
 #[path = "../../../runtime/src/lock_file.rs"]

@@ -186,6 +186,7 @@ pub(super) async fn lease<S: NodeService>(
 fn cluster_document(view: &ClusterView, requests_in_flight: usize) -> ClusterDocument {
     ClusterDocument {
         cluster: view.cluster.map(|cluster| cluster.to_string()),
+        name: crate::runtime::cluster_name::get().map(str::to_owned),
         epoch: view.epoch.0,
         epoch_hash: view.epoch_hash.clone(),
         replicas: view.replicas,

@@ -389,6 +389,7 @@ fn explain_document(key: String, explained: KeyExplanation) -> ExplainDocument {
         // The zero stamp means that the key was never written on this replica.
         etag: replica.stamp.filter(|stamp| *stamp != Stamp::ZERO).map(format_etag),
         tombstone: replica.tombstone,
+        expired: replica.expired,
         latency_micros: replica.latency.map(|latency| u64::try_from(latency.as_micros()).unwrap_or(u64::MAX)),
         hints: replica.hints,
     });

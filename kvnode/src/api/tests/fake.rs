@@ -255,6 +255,7 @@ impl NodeService for FakeNode {
             zone: name.parse().expect("a zone"),
             stamp: latency.and(stamp),
             tombstone: false,
+            expired: false,
             latency,
             hints: 0,
         };

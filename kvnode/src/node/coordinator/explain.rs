@@ -35,6 +35,7 @@ pub(in crate::node) async fn explain_key(
             zone: node.zone.clone(),
             stamp: response.map(|(version, _)| version.stamp),
             tombstone: response.is_some_and(|(version, _)| version != Version::NONE && !version.is_value),
+            expired: response.is_some_and(|(version, _)| version.ended_by(clock::wall_micros())),
             latency: response.map(|(_, latency)| latency),
             hints: hints.get(&node.id).map_or(0, |count| count.count),
         })

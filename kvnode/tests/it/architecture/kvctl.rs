@@ -20,7 +20,7 @@ const KVCTL: ImportRules = &[
     ("state", &["error", "exit_code"]),
     ("context", &["error", "exit_code", "state"]),
     ("advice", &["context", "error", "shell"]),
-    ("settings", &["advice", "context", "error", "units"]),
+    ("settings", &["advice", "context", "error", "shell", "units"]),
     ("ui", &["advice", "error", "exit_code", "interruption", "settings"]),
     ("session", &["advice", "context", "error", "exit_code", "interruption", "routes", "settings", "state", "ui"]),
     ("tools", &["error", "exit_code", "state"]),

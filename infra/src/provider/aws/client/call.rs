@@ -4,22 +4,15 @@
 //! throttling. Nothing else is retried here. `failure` classifies the errors.
 
 use std::future::Future;
-use std::time::Duration;
 
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
-use backon::{ExponentialBuilder, Retryable as _};
 
 use super::clients::AwsClients;
 use super::failure::{CallEffect, from_sdk_error};
-use super::rate_limit::pause;
+use super::retry::Patience;
 use crate::provider::{CloudFailure, FailureClass};
-
-/// Retries of a call. With jitter, the delays before them total 13 to 25 seconds.
-const MAX_RETRIES: usize = 6;
-/// The first retry delay, which doubles after each attempt.
-const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 impl AwsClients {
     /// Runs a call without retrying.
@@ -61,7 +54,7 @@ impl AwsClients {
         }
     }
 
-    /// Runs a read, retrying throttled and transient failures up to [`MAX_RETRIES`] times.
+    /// Runs a read, retrying throttled and transient failures.
     ///
     /// # Errors
     /// The last failure, with its class.
@@ -70,7 +63,7 @@ impl AwsClients {
         E: ProvideErrorMetadata + std::error::Error + 'static,
         F: Future<Output = Result<O, SdkError<E, HttpResponse>>>,
     {
-        self.retry_on(&[FailureClass::Throttled, FailureClass::Transient], action, CallEffect::Read, call).await
+        self.call_retrying(&[FailureClass::Throttled, FailureClass::Transient], action, CallEffect::Read, call).await
     }
 
     /// Runs a mutating call outside a plan, retrying only while it is throttled: a throttled call has no effect.
@@ -87,7 +80,7 @@ impl AwsClients {
         E: ProvideErrorMetadata + std::error::Error + 'static,
         F: Future<Output = Result<O, SdkError<E, HttpResponse>>>,
     {
-        self.retry_on(&[FailureClass::Throttled], action, effect, call).await
+        self.call_retrying(&[FailureClass::Throttled], action, effect, call).await
     }
 
     /// Runs an idempotent mutating call, retrying it like a read.
@@ -99,12 +92,12 @@ impl AwsClients {
         E: ProvideErrorMetadata + std::error::Error + 'static,
         F: Future<Output = Result<O, SdkError<E, HttpResponse>>>,
     {
-        self.retry_on(&[FailureClass::Throttled, FailureClass::Transient], action, CallEffect::Idempotent, call).await
+        self.call_retrying(&[FailureClass::Throttled, FailureClass::Transient], action, CallEffect::Idempotent, call)
+            .await
     }
 
-    /// Repeats `call` with exponential backoff while it fails with one of `retryable_classes`, up to
-    /// [`MAX_RETRIES`] times.
-    async fn retry_on<O, E, F>(
+    /// Repeats `call` with exponential backoff while it fails with one of `retryable_classes`.
+    async fn call_retrying<O, E, F>(
         &self,
         retryable_classes: &[FailureClass],
         action: &str,
@@ -119,9 +112,6 @@ impl AwsClients {
             effect != CallEffect::Create || matches!(retryable_classes, [FailureClass::Throttled]),
             "{action} is not idempotent, so it may be repeated only after throttling"
         );
-        let backoff =
-            ExponentialBuilder::new().with_min_delay(FIRST_RETRY_DELAY).with_max_times(MAX_RETRIES).with_jitter();
-        let attempt = || self.call(action, effect, call());
-        attempt.retry(backoff).sleep(pause).when(|failure| retryable_classes.contains(&failure.class)).await
+        self.retry_on(Patience::Brief, retryable_classes, || self.call(action, effect, call())).await
     }
 }

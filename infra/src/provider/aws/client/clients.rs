@@ -43,6 +43,8 @@ pub struct AwsOptions {
     pub call_timeout: Duration,
     /// Maximum AWS API calls per second.
     pub rate: f64,
+    /// Divides the delays between retries, for tests.
+    pub haste: f64,
 }
 
 impl AwsOptions {
@@ -57,6 +59,7 @@ impl AwsOptions {
             loopback_only: false,
             call_timeout: Duration::from_secs(30),
             rate: DEFAULT_RATE,
+            haste: 1.0,
         }
     }
 }
@@ -98,6 +101,7 @@ pub struct AwsClients {
     /// The profile in use, or one of its sources, if it asks for an MFA code.
     pub(super) mfa_profile: Option<String>,
     pub(super) credentials: CredentialCache,
+    pub(super) haste: f64,
     log: CallLog,
     rate_limiter: Arc<CallRateLimiter>,
 }
@@ -137,6 +141,7 @@ impl AwsClients {
         // Path-style addressing is the only form that works with every endpoint.
         let s3_config = aws_sdk_s3::config::Builder::from(&config).force_path_style(true).build();
         Ok(Self {
+            haste: options.haste,
             acm: aws_sdk_acm::Client::new(&config),
             cloudwatch: aws_sdk_cloudwatch::Client::new(&config),
             ec2: aws_sdk_ec2::Client::new(&config),

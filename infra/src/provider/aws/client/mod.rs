@@ -12,3 +12,4 @@ pub(super) mod failure;
 mod login;
 pub(super) mod pages;
 pub(super) mod rate_limit;
+pub(super) mod retry;

@@ -6,20 +6,17 @@
 use std::net::Ipv4Addr;
 
 use aws_sdk_ec2::types::{NetworkInterface, ResourceType, TagSpecification};
-use backon::{ConstantBuilder, Retryable as _};
 
 use super::tags::{ec2_tags, filter, incomplete_response};
 use super::{network_interface, security_group};
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::client::failure::CallEffect;
-use crate::provider::aws::client::rate_limit::pause;
+use crate::provider::aws::client::retry::Patience;
 use crate::provider::aws::operation::none_if_not_found;
 use crate::provider::{CloudFailure, FailureClass};
 use crate::resource::{CLUSTER_TAG, Tags};
 
 const CREATE: &str = "ec2:CreateNetworkInterface";
-/// Attempts, a second apart, while EC2 does not yet know a new group or still counts a deleted interface.
-const MAX_ATTEMPTS: usize = 20;
 
 /// Returns a distinct free address for each of `subnets`. `name` names the temporary security group.
 ///
@@ -76,9 +73,9 @@ async fn delete_interfaces_and_group(
     for id in interfaces.iter().filter_map(|interface| interface.network_interface_id()) {
         let call = clients.ec2.delete_network_interface().network_interface_id(id);
         let delete = || clients.call("ec2:DeleteNetworkInterface", CallEffect::Idempotent, call.clone().send());
-        none_if_not_found(with_retries(delete).await)?;
+        none_if_not_found(with_retries(clients, delete).await)?;
     }
-    none_if_not_found(with_retries(|| security_group::delete(clients, group)).await)?;
+    none_if_not_found(with_retries(clients, || security_group::delete(clients, group)).await)?;
     Ok(())
 }
 
@@ -98,7 +95,7 @@ async fn create_interface(
     let create = || async {
         clients.call(CREATE, CallEffect::Create, call.clone().send()).await.map_err(classify_missing_group)
     };
-    Ok(with_retries(create).await?.network_interface)
+    Ok(with_retries(clients, create).await?.network_interface)
 }
 
 fn private_address(interface: &NetworkInterface) -> Option<Ipv4Addr> {
@@ -144,9 +141,9 @@ fn classify_missing_group(failure: CloudFailure) -> CloudFailure {
 }
 
 /// Repeats `call` while EC2 throttles it or has not caught up with an earlier change.
-async fn with_retries<T, F: Future<Output = Result<T, CloudFailure>>>(call: impl Fn() -> F) -> Result<T, CloudFailure> {
-    let retryable = [FailureClass::NotYet, FailureClass::InUse, FailureClass::Throttled];
-    let every_second =
-        ConstantBuilder::new().with_delay(std::time::Duration::from_secs(1)).with_max_times(MAX_ATTEMPTS - 1);
-    call.retry(every_second).sleep(pause).when(|failure| retryable.contains(&failure.class)).await
+async fn with_retries<T, F: Future<Output = Result<T, CloudFailure>>>(
+    clients: &AwsClients,
+    call: impl Fn() -> F,
+) -> Result<T, CloudFailure> {
+    clients.retry_on(Patience::Brief, &[FailureClass::NotYet, FailureClass::InUse, FailureClass::Throttled], call).await
 }

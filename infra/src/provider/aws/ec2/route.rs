@@ -1,6 +1,6 @@
 //! Routes, identified by table and destination: `rtb-1/0.0.0.0/0`.
 //!
-//! The planner sees only routes that can be deleted, which excludes `local`, gateway endpoint and VPN-propagated routes.
+//! The planner sees only routes that can be deleted, which excludes `local`, gateway endpoint and propagated routes.
 //! A route whose target was deleted is reported as a black hole.
 
 use aws_sdk_ec2::operation::create_route::builders::CreateRouteFluentBuilder;
@@ -53,8 +53,10 @@ pub(crate) fn by_destination(table: &types::RouteTable) -> BTreeMap<String, Rout
     routes
 }
 
+/// Whether a VPN gateway or VPC Route Server manages the route. An origin that AWS adds later counts as such too, so
+/// that its routes are never deleted.
 fn is_propagated(route: &types::Route) -> bool {
-    route.origin() == Some(&RouteOrigin::EnableVgwRoutePropagation)
+    !matches!(route.origin(), None | Some(RouteOrigin::CreateRoute | RouteOrigin::CreateRouteTable))
 }
 
 /// The block or the prefix list that a route is for.
@@ -76,7 +78,7 @@ fn deletable_target(route: &types::Route) -> Option<RouteTarget> {
 /// Returns the target of any route, including those that AWS manages.
 pub(crate) fn route_target(route: &types::Route) -> RouteTarget {
     if is_propagated(route) {
-        return RouteTarget::propagated(route.gateway_id().unwrap_or(BLACKHOLE));
+        return RouteTarget::propagated(route.gateway_id().or(route.network_interface_id()).unwrap_or(BLACKHOLE));
     }
     if route.state() == Some(&RouteState::Blackhole) {
         return RouteTarget::Other(BLACKHOLE.to_owned());
@@ -332,7 +334,10 @@ mod tests {
     fn skips_routes_managed_by_aws() {
         check(route().gateway_id("local"), None);
         check(route().origin(RouteOrigin::CreateRouteTable), None);
-        check(route().gateway_id("vgw-1").origin(RouteOrigin::EnableVgwRoutePropagation), None);
+        for origin in RouteOrigin::values().iter().chain(&["AddedLater"]) {
+            let route = route().network_interface_id("eni-1").origin((*origin).into()).build();
+            assert_eq!(deletable_target(&route).is_some(), *origin == "CreateRoute", "{origin}");
+        }
         check(types::Route::builder().destination_prefix_list_id("pl-1").gateway_id("vpce-1"), None);
     }
 

@@ -195,7 +195,7 @@ fn status_of(detail: &CertificateDetail) -> ResourceStatus {
     let status = detail.status().map_or("unknown", CertificateStatus::as_str);
     match status {
         "ISSUED" => ResourceStatus::Ready,
-        "FAILED" | "REVOKED" | "VALIDATION_TIMED_OUT" => ResourceStatus::Failed {
+        "FAILED" | "INACTIVE" | "REVOKED" | "VALIDATION_TIMED_OUT" => ResourceStatus::Failed {
             reason: detail.failure_reason().map_or(status, |reason| reason.as_str()).to_lowercase(),
         },
         // ACM does not renew a certificate that has expired.

@@ -75,10 +75,17 @@ fn evaluate_zones(desired: &BTreeSet<String>, existing: &[AvailabilityZone]) -> 
     report
 }
 
-/// Reports an available zone's id, or else its state as a problem. A zone without a state counts as available.
+/// Whether resources can be created in a zone. The state `information` only means that AWS has posted a message.
+pub(super) fn is_usable(zone: &AvailabilityZone) -> bool {
+    zone.state().is_none_or(|state| matches!(state.as_str(), "available" | "information"))
+}
+
+/// Reports a usable zone's id, or else its state as a problem.
 fn evaluate_zone_state(name: &str, zone: &AvailabilityZone) -> PreflightReport {
     match zone.state().map_or("available", |state| state.as_str()) {
-        "available" => PreflightReport::fact(format!("{name} is {}", zone.zone_id().unwrap_or("without an id"))),
+        _ if is_usable(zone) => {
+            PreflightReport::fact(format!("{name} is {}", zone.zone_id().unwrap_or("without an id")))
+        }
         state => PreflightReport::problem(
             PreflightTopic::Missing,
             format!("zone {name} is {state}"),

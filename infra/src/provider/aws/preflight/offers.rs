@@ -22,8 +22,7 @@ pub async fn read_offers(clients: &AwsClients, types: &[&str]) -> Option<Vec<Typ
     let call = || clients.ec2.describe_availability_zones().send();
     let response = clients.read("ec2:DescribeAvailabilityZones", call).await.ok()?;
     let usable = response.availability_zones().iter().filter(|zone| {
-        zone.state().is_none_or(|state| state.as_str() == "available")
-            && zone.zone_type().is_none_or(|kind| kind == "availability-zone")
+        super::availability::is_usable(zone) && zone.zone_type().is_none_or(|kind| kind == "availability-zone")
     });
     let usable: BTreeSet<String> = usable.filter_map(|zone| zone.zone_name.clone()).collect();
 

@@ -6,7 +6,7 @@
 use aws_sdk_s3::primitives::ByteStream;
 
 use super::bucket::none_if_gone;
-use super::state_bucket::{StateBucket, StateBucketError};
+use super::state_bucket::StateBucket;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::ec2::tags::incomplete_response;
 use crate::provider::{CloudFailure, FailureClass};
@@ -18,8 +18,6 @@ const GET: &str = "s3:GetObject";
 const PUT: &str = "s3:PutObject";
 /// Size limit of the object, several times what the maximum numbers of nodes and tokens need.
 const MAX_BYTES: i64 = 16 * 1024 * 1024;
-/// Attempts to set up the bucket. Each one continues where the last one stopped.
-const SETUP_ATTEMPTS: usize = 12;
 /// The codes with which S3 refuses a write whose condition does not hold, or that raced with another.
 const CONFLICT_CODES: [&str; 4] = ["PreconditionFailed", "ConditionalRequestConflict", "NoSuchKey", "NoSuchBucket"];
 
@@ -110,26 +108,6 @@ impl RecordStore {
             Err(failure) if CONFLICT_CODES.contains(&failure.code.as_str()) => Ok(None),
             response => Ok(response?.e_tag),
         }
-    }
-
-    /// Creates the bucket or completes its settings. `pause` waits between two attempts.
-    ///
-    /// # Errors
-    /// See [`StateBucket::ensure`].
-    pub async fn ensure_bucket(&self, clients: &AwsClients, pause: impl AsyncFn()) -> Result<(), StateBucketError> {
-        use FailureClass::{Exists, Gone, InUse, Throttled, Transient, Unknown};
-        // `ensure` observes the bucket again each time, so a retry also resolves a race with another change to it.
-        let is_retryable =
-            |failure: &CloudFailure| matches!(failure.class, Exists | Gone | InUse | Throttled | Transient | Unknown);
-
-        for _ in 1..SETUP_ATTEMPTS {
-            match self.bucket.ensure(clients).await {
-                Err(StateBucketError::Failed(failure)) if is_retryable(&failure) => pause().await,
-                other => return other,
-            }
-        }
-        // The last attempt reports any failure.
-        self.bucket.ensure(clients).await
     }
 
     /// Deletes all versions of the object, and the bucket unless it holds anything else.

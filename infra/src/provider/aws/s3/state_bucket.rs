@@ -13,9 +13,10 @@ use super::bucket_content::clear_prefix;
 use super::object::stored_digest;
 use crate::provider::aws::client::clients::AwsClients;
 use crate::provider::aws::client::failure::CallEffect;
+use crate::provider::aws::client::retry::Patience;
 use crate::provider::aws::operation::ResourceContext;
 use crate::provider::{CloudFailure, FailureClass, ResourceIds};
-use crate::resource::{Bucket, DesiredResource, Kind, ResourceKey, Spec, Tags};
+use crate::resource::{Bucket, CLUSTER_TAG, DesiredResource, Kind, ResourceKey, Spec, Tags};
 
 /// Days for which overwritten Terraform states are kept.
 const OLD_VERSION_DAYS: i32 = 90;
@@ -63,6 +64,12 @@ pub enum StateBucketError {
     Failed(#[from] CloudFailure),
 }
 
+impl StateBucketError {
+    fn has_class(&self, classes: &[FailureClass]) -> bool {
+        matches!(self, Self::Failed(failure) if classes.contains(&failure.class))
+    }
+}
+
 impl StateBucket {
     fn resource(&self) -> DesiredResource {
         let spec = Bucket { versioned: true, encrypted: true, private: true, backup_days: None };
@@ -80,6 +87,12 @@ impl StateBucket {
     /// # Errors
     /// The bucket is foreign or cannot be read.
     pub async fn observe(&self, clients: &AwsClients) -> Result<StateBucketStatus, StateBucketError> {
+        // Just after a bucket was created or deleted, one read may find it and the next one not.
+        let is_half_known = |error: &StateBucketError| error.has_class(&[FailureClass::Gone]);
+        clients.retry_if(Patience::Brief, is_half_known, || self.observe_once(clients)).await
+    }
+
+    async fn observe_once(&self, clients: &AwsClients) -> Result<StateBucketStatus, StateBucketError> {
         let actual_tags = match bucket::read_ownership(clients, &self.name).await? {
             BucketOwnership::Missing => return Ok(StateBucketStatus::Absent),
             BucketOwnership::Foreign => return Err(StateBucketError::Foreign { name: self.name.clone() }),
@@ -88,7 +101,7 @@ impl StateBucket {
 
         // Only conflicting tags make the bucket foreign. Missing tags mean that its setup was interrupted.
         let conflicts = |(key, value): (&String, &String)| actual_tags.get(key).is_some_and(|found| found != value);
-        let mut identifying_tags = self.tags.iter().filter(|(key, _)| *key == "Project" || *key == "Name");
+        let mut identifying_tags = self.tags.iter().filter(|(key, _)| self.is_identifying_tag(key));
         if identifying_tags.any(conflicts) {
             return Err(StateBucketError::Foreign { name: self.name.clone() });
         }
@@ -99,6 +112,15 @@ impl StateBucket {
         } else {
             StateBucketStatus::Lacks(missing_settings)
         })
+    }
+
+    /// A cluster's bucket may have the user's own `Project`. Terraform's bucket belongs to no cluster, and never has.
+    fn is_identifying_tag(&self, key: &str) -> bool {
+        if self.tags.contains_key(CLUSTER_TAG) {
+            key.starts_with("kvstore:")
+        } else {
+            key == "Project" || key == "Name"
+        }
     }
 
     /// Returns the names of the settings that the existing bucket lacks.
@@ -136,7 +158,15 @@ impl StateBucket {
     /// # Errors
     /// [`StateBucket::observe`] or a later call failed.
     pub async fn ensure(&self, clients: &AwsClients) -> Result<(), StateBucketError> {
-        let missing_settings = match self.observe(clients).await? {
+        use FailureClass::{Exists, Gone, InUse, Throttled, Transient, Unknown};
+        // Each attempt observes the bucket again, so a retry also resolves a race with another change to it.
+        let is_retryable =
+            |error: &StateBucketError| error.has_class(&[Exists, Gone, InUse, Throttled, Transient, Unknown]);
+        clients.retry_if(Patience::Long, is_retryable, || self.ensure_once(clients)).await
+    }
+
+    async fn ensure_once(&self, clients: &AwsClients) -> Result<(), StateBucketError> {
+        let missing_settings = match self.observe_once(clients).await? {
             StateBucketStatus::Complete => return Ok(()),
             StateBucketStatus::Absent => {
                 self.create(clients).await?;
@@ -146,17 +176,21 @@ impl StateBucket {
         };
 
         for setting in missing_settings {
-            match setting {
-                TAGS => bucket::put_tags(clients, &self.name, &self.tags).await?,
-                VERSIONING => bucket::put_versioning(clients, &self.name, true).await?,
-                ENCRYPTION => bucket::put_encryption(clients, &self.name, true).await?,
-                PUBLIC_ACCESS_BLOCK => bucket::put_public_access_block(clients, &self.name, true).await?,
-                POLICY => self.put_policy(clients).await?,
-                // `LIFECYCLE` is the only other setting.
-                _ => self.put_lifecycle(clients).await?,
-            }
+            clients.retry_on(Patience::Brief, &[FailureClass::Gone], || self.put_setting(clients, setting)).await?;
         }
         Ok(())
+    }
+
+    async fn put_setting(&self, clients: &AwsClients, setting: &str) -> Result<(), CloudFailure> {
+        match setting {
+            TAGS => bucket::put_tags(clients, &self.name, &self.tags).await,
+            VERSIONING => bucket::put_versioning(clients, &self.name, true).await,
+            ENCRYPTION => bucket::put_encryption(clients, &self.name, true).await,
+            PUBLIC_ACCESS_BLOCK => bucket::put_public_access_block(clients, &self.name, true).await,
+            POLICY => self.put_policy(clients).await,
+            // `LIFECYCLE` is the only other setting.
+            _ => self.put_lifecycle(clients).await,
+        }
     }
 
     async fn create(&self, clients: &AwsClients) -> Result<(), CloudFailure> {

@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::DEFAULT_TIMEOUT;
 use crate::aws::account::connection::AwsConnection;
 use crate::aws::account::failure::CommandStage;
-use crate::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
+use crate::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal, describe_end};
 use crate::aws::resources::progress::pluralize_kind;
 use crate::aws::resources::remains::Remains;
 use crate::aws::resources::short_plan;
@@ -151,7 +151,8 @@ fn render_report(document: &AwsDownReport<'_>) -> String {
     let mut text = match deleted {
         0 => format!("Cluster {cluster}: nothing to delete ({calls} calls)."),
         _ => format!(
-            "Cluster {cluster} is gone: {} deleted, {calls} calls, {seconds:.0} s.",
+            "Cluster {cluster} {}: {} deleted, {calls} calls, {seconds:.0} s.",
+            describe_end(document.data_deleted),
             pluralize(*deleted, "resource")
         ),
     };
@@ -204,7 +205,7 @@ mod tests {
         };
         let names: Vec<String> = (1..=8).map(|at| format!("/kvstore-dev/nodes/a{at:02}")).collect();
         let expected = format!(
-            "Cluster kvstore-dev is gone: 3 resources deleted, 7 calls, 1 s.\n  \
+            "Cluster kvstore-dev is down, and its data is kept: 3 resources deleted, 7 calls, 1 s.\n  \
              kept      10 parameters: {} and 2 more\n  \
              kept      1 volume: kvstore-dev-vol-a1\n  \
              remove    kvctl cluster down kvstore-dev --provider aws --delete-data",

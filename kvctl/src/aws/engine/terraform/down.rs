@@ -22,7 +22,7 @@ use super::{failure, output, validation_record};
 use crate::aws::account::connection::AwsConnection;
 use crate::aws::account::failure as aws_failure;
 use crate::aws::account::failure::CommandStage;
-use crate::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal};
+use crate::aws::engine::removal::{ClusterRemoval, DownSummary, RemovalEngine, RemovalProposal, describe_end};
 use crate::aws::resources::remains::Remains;
 use crate::aws::resources::short_plan;
 use crate::aws::state::{AwsCommand, Transaction};
@@ -291,7 +291,7 @@ fn render_report(document: &TerraformDownReport<'_>, label: &str) -> String {
     let TerraformDownReport { cluster, deleted, kept, seconds, .. } = document;
     let mut text = match deleted {
         0 => format!("Cluster {cluster}: nothing to delete."),
-        _ => format!("Cluster {cluster} is gone: {deleted} deleted, {seconds:.0} s."),
+        _ => format!("Cluster {cluster} {}: {deleted} deleted, {seconds:.0} s.", describe_end(document.data_deleted)),
     };
     if !kept.is_empty() {
         text.push_str(&format!("\n  kept      {} data volumes: {}", kept.len(), kept.join(", ")));

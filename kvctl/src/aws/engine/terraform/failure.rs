@@ -2,10 +2,10 @@
 //!
 //! Each has Terraform's own message, an exit code and the next command.
 
-use infra::apply::{BALANCERS_FORBIDDEN, PENDING_VERIFICATION_ADVICE};
+use infra::apply::{ACCOUNT_BLOCKED_ADVICE, BALANCERS_FORBIDDEN, PENDING_VERIFICATION_ADVICE};
 use infra::network::Network;
-use infra::provider::PENDING_VERIFICATION;
 use infra::provider::aws::StateBucketError;
+use infra::provider::{ACCOUNT_BLOCKED, PENDING_VERIFICATION};
 use infra::terraform::{Diagnostic, LockInfo};
 
 use crate::aws::account::failure as aws_failure;
@@ -71,6 +71,9 @@ pub(crate) fn from_terraform(error: &Error, command: &'static str) -> CommandErr
             }
             if error.message().contains(PENDING_VERIFICATION) {
                 error = error.hint(PENDING_VERIFICATION_ADVICE);
+            }
+            if error.message().contains(&format!("api error {ACCOUNT_BLOCKED}:")) {
+                error = error.hint(ACCOUNT_BLOCKED_ADVICE);
             }
             let error = error.hint(resume_hint(*has_changes, command));
             if log.as_os_str().is_empty() {

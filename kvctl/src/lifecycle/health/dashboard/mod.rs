@@ -23,7 +23,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use self::auth::DashboardAuth;
 use self::observer::ClusterObserver;
-pub(crate) use self::observer::{ClusterManager, ManagedState};
+pub(crate) use self::observer::{ClusterManager, ManagedState, ProviderView};
 use crate::context::ClusterContext;
 use crate::error::CommandError;
 use crate::session::Session;

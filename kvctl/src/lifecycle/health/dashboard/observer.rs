@@ -16,10 +16,12 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
 
+use crate::advice::HintCompleter;
 use crate::context::ClusterContext;
 use crate::error::CommandError;
 use crate::lifecycle::health::endpoints::EndpointTracker;
 use crate::lifecycle::health::status::ClusterAssessment;
+use crate::lifecycle::health::verdict::{HealthEvaluation, StatusVerdict};
 use crate::lifecycle::health::{self, EndpointView, HealthSurvey};
 use crate::lifecycle::unfinished::{Operation, Unfinished, admit};
 use crate::session::Session;
@@ -32,6 +34,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const ADVICE_WAIT: Duration = Duration::from_millis(500);
 /// The pause between two fetches of advice on the same nodes.
 const ADVICE_INTERVAL: Duration = Duration::from_secs(15);
+
+const START_ADVICE: &str = "start the nodes: kvctl cluster up";
 
 /// The state directory of a cluster, as it is now.
 pub(crate) struct ManagedState {
@@ -46,14 +50,35 @@ pub(crate) trait ClusterManager {
     fn state(&self) -> Option<ManagedState>;
 
     /// Assesses the cluster as `cluster status` does.
-    fn assess(&self) -> LocalBoxFuture<'_, Option<ClusterAssessment>>;
+    fn assess(&self) -> LocalBoxFuture<'_, ProviderView>;
+}
+
+/// What only the provider of a cluster knows.
+#[derive(Default)]
+pub(crate) struct ProviderView {
+    /// Whether every node was stopped on purpose.
+    is_stopped: bool,
+    /// The conditions whose advice depends on a node's machine.
+    conditions: Vec<Condition>,
+}
+
+impl ProviderView {
+    /// `assessment` is `None` if the cluster has no machines.
+    pub(crate) fn of(assessment: Option<ClusterAssessment>) -> Self {
+        let Some(HealthEvaluation { verdict, health, .. }) = assessment.map(|it| it.evaluation) else {
+            return Self { is_stopped: true, conditions: Vec::new() };
+        };
+        let conditions = health.into_iter().flat_map(|health| health.conditions).filter(depends_on_machine);
+        Self { is_stopped: verdict == StatusVerdict::Stopped, conditions: conditions.collect() }
+    }
 }
 
 /// A node's name, and its kind of condition, with which the advice changes.
 type AwayNode = (Option<String>, ConditionKind);
 
 pub(super) struct ClusterObserver<'a> {
-    session: &'a Session,
+    /// Completes commands for another terminal, because kvctl occupies the one in which it was started.
+    completer: HintCompleter,
     pub(super) name: String,
     context: ClusterContext,
     pub(super) endpoints: EndpointTracker<'a>,
@@ -61,8 +86,8 @@ pub(super) struct ClusterObserver<'a> {
     /// The nodes that were away at the last request, and when their advice was last asked for.
     away: Mutex<Option<(Vec<AwayNode>, Instant)>>,
     needs_advice: Notify,
-    /// The conditions of the provider's last assessment.
-    advised: watch::Sender<Vec<Condition>>,
+    /// The provider's last assessment.
+    advised: watch::Sender<ProviderView>,
 }
 
 impl<'a> ClusterObserver<'a> {
@@ -74,7 +99,8 @@ impl<'a> ClusterObserver<'a> {
     ) -> Result<Self, CommandError> {
         let endpoints = EndpointTracker::new(session, context.clone(), REQUEST_TIMEOUT)?;
         let (away, needs_advice, advised) = Default::default();
-        Ok(Self { session, name, context, endpoints, manager, away, needs_advice, advised })
+        let completer = session.ui.caller.with_environment(session.settings.hint_environment_elsewhere());
+        Ok(Self { completer, name, context, endpoints, manager, away, needs_advice, advised })
     }
 
     /// Fetches the cluster's health, and updates the endpoints from it.
@@ -89,6 +115,12 @@ impl<'a> ClusterObserver<'a> {
         let assessment = match self.survey().await {
             Ok(survey) => ClusterAssessment::from_api(&self.name, survey).await,
             Err(error) if health::is_token_refusal(&error) => return self.describe_refusal(&error),
+            Err(error) if error.problem().is_some_and(|problem| problem.status == 429) => {
+                return json!({ "name": self.name, "limited": true });
+            }
+            Err(_) if self.manager.is_some_and(|manager| manager.state().is_none()) => {
+                return json!({ "name": self.name, "ended": "deleted" });
+            }
             Err(error) => ClusterAssessment::without_response(&self.name, error.to_string()).await,
         };
         // The counters are read first, so that their times do not depend on the wait for advice.
@@ -99,12 +131,18 @@ impl<'a> ClusterObserver<'a> {
         for condition in health.iter_mut().flat_map(|health| &mut health.conditions) {
             condition.advice = assessment.usable_advice(&condition.advice);
         }
-        let next_steps = if health.is_none() { advice_without_response(&assessment) } else { Vec::new() };
+        let is_stopped = health.is_none() && assessment.is_managed && self.is_stopped().await;
+        let next_steps = match &health {
+            None if is_stopped => vec![START_ADVICE.to_owned()],
+            None => advice_without_response(&assessment),
+            Some(_) => Vec::new(),
+        };
         let commands: BTreeMap<_, _> = kvnode_dashboard::COMMANDS.iter().map(|command| (command, command)).collect();
         let mut document = json!({
             "name": self.name,
             "health": health,
             "error": health.is_none().then(|| assessment.evaluation.reasons.join("; ")),
+            "ended": is_stopped.then_some("stopped"),
             "advice": next_steps,
             "work": assessment.unfinished.report(),
             "commands": commands,
@@ -123,7 +161,7 @@ impl<'a> ClusterObserver<'a> {
     /// Makes every kvctl command in a document refer to this cluster when it is pasted.
     fn complete_commands(&self, document: &mut Value) {
         match document {
-            Value::String(text) if text.contains("kvctl ") => *text = self.session.ui.caller.complete(text),
+            Value::String(text) if text.contains("kvctl ") => *text = self.completer.complete(text),
             Value::Array(items) => items.iter_mut().for_each(|item| self.complete_commands(item)),
             Value::Object(fields) => fields.values_mut().for_each(|field| self.complete_commands(field)),
             _ => {}
@@ -159,25 +197,37 @@ impl<'a> ClusterObserver<'a> {
     async fn advise_on_machines(&self, conditions: &mut [Condition]) {
         let mut conditions: Vec<_> = conditions.iter_mut().filter(|it| depends_on_machine(it)).collect();
         let nodes: Vec<_> = conditions.iter().map(|condition| (condition.node.clone(), condition.kind)).collect();
+        self.refresh_provider_view(nodes).await;
+
+        let is_store = |condition: &Condition| condition.kind == ConditionKind::StoreFailing;
+        for condition in &mut conditions {
+            let is_same = |it: &&Condition| it.node == condition.node && is_store(it) == is_store(condition);
+            if let Some(advice) = self.advised.borrow().conditions.iter().find(is_same).map(|it| it.advice.clone()) {
+                condition.advice = advice;
+            }
+        }
+    }
+
+    /// Whether the provider says that the nodes, of which none responds, were stopped on purpose.
+    async fn is_stopped(&self) -> bool {
+        let whole_cluster = (None, ConditionKind::NodeDown);
+        self.refresh_provider_view(vec![whole_cluster]).await;
+        self.advised.borrow().is_stopped
+    }
+
+    /// Has the provider asked about the `nodes` that are away, unless its last answer is recent and about the same ones.
+    async fn refresh_provider_view(&self, nodes: Vec<AwayNode>) {
         let now = clock::monotonic_now();
         let is_due = |(known, at): &(Vec<_>, Instant)| *known != nodes || *at + ADVICE_INTERVAL <= now;
 
         if nodes.is_empty() {
             *self.away.lock() = None;
-            self.advised.send_replace(Vec::new());
+            self.advised.send_replace(ProviderView::default());
         } else if self.away.lock().as_ref().is_none_or(is_due) {
             *self.away.lock() = Some((nodes, now));
             let mut advised = self.advised.subscribe();
             self.needs_advice.notify_one();
             clock::until(now + ADVICE_WAIT, advised.changed()).await;
-        }
-
-        let is_store = |condition: &Condition| condition.kind == ConditionKind::StoreFailing;
-        for condition in &mut conditions {
-            let is_same = |it: &&Condition| it.node == condition.node && is_store(it) == is_store(condition);
-            if let Some(advice) = self.advised.borrow().iter().find(is_same).map(|it| it.advice.clone()) {
-                condition.advice = advice;
-            }
         }
     }
 
@@ -186,10 +236,7 @@ impl<'a> ClusterObserver<'a> {
         loop {
             self.needs_advice.notified().await;
             let Some(manager) = self.manager else { continue };
-
-            let health = manager.assess().await.and_then(|assessment| assessment.evaluation.health);
-            let conditions = health.into_iter().flat_map(|health| health.conditions);
-            self.advised.send_replace(conditions.filter(depends_on_machine).collect());
+            self.advised.send_replace(manager.assess().await);
         }
     }
 }
@@ -202,7 +249,7 @@ fn advice_without_response(assessment: &ClusterAssessment) -> Vec<String> {
     match &assessment.expiry_advice {
         Some(advice) => vec![advice.clone()],
         None if assessment.is_managed => {
-            vec!["start the nodes: kvctl cluster up".to_owned(), "see their logs: kvctl logs".to_owned()]
+            vec![START_ADVICE.to_owned(), "see their logs: kvctl logs".to_owned()]
         }
         None => vec!["further checks: kvctl doctor".to_owned()],
     }

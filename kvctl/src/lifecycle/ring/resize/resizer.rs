@@ -70,8 +70,8 @@ impl RingResizer<'_> {
                 return Err(CommandError::new(Exit::Partial, "no node reports the ring")
                     .hint("see: kvctl cluster status; to resume: kvctl cluster up"));
             };
-            let client = self.live_member_client(&clients, &ring)?;
-            let monitor = RingChangeMonitor { client, progress: self.progress, deadline: self.deadline };
+            let members = self.live_members(&clients, &ring)?;
+            let monitor = RingChangeMonitor { clients: &members, progress: self.progress, deadline: self.deadline };
 
             // A rebuild, or a change that another command started, must finish first. An aborted (`held`) change does
             // not run until the request below resumes it.
@@ -105,22 +105,16 @@ impl RingResizer<'_> {
         }
     }
 
-    /// Returns a client of a live ring member, preferring one that stays.
-    fn live_member_client<'b>(
-        &self,
-        clients: &'b NodeClients,
-        ring: &RingDocument,
-    ) -> Result<&'b Client, CommandError> {
+    /// Returns the clients of the live ring members, those that stay first.
+    fn live_members(&self, clients: &NodeClients, ring: &RingDocument) -> Result<Vec<Client>, CommandError> {
         use kvnode_api::types::NodeState::{Alive, Draining};
         let alive = ring.nodes.iter().filter(|node| matches!(node.state, Alive | Draining));
         let names = alive.filter_map(|node| node.name.parse::<NodeName>().ok());
         let stays = |name: &NodeName| self.desired_ring.desired.iter().any(|(desired, _)| desired == name);
         let (staying, others): (Vec<NodeName>, Vec<NodeName>) = names.partition(stays);
-        staying
-            .iter()
-            .chain(&others)
-            .find_map(|name| clients.of(name))
-            .ok_or_else(|| CommandError::failed("no node of the ring is alive"))
+
+        let members: Vec<Client> = staying.iter().chain(&others).filter_map(|name| clients.of(name)).cloned().collect();
+        if members.is_empty() { Err(CommandError::failed("no node of the ring is alive")) } else { Ok(members) }
     }
 
     /// Waits until a node can be stopped: it is in no remaining node's ring, and has had time to deliver its hints.

@@ -5,7 +5,7 @@ import json
 from . import answers, balancers, consoles, groups, identities, lean, machines, network, parameters, requests, sessions, stand_ins
 from . import addresses, certificates, endpoints, failures, launches, sharing
 from . import buckets, objects
-from . import alerts, managed, neighbours, propagation, volumes
+from . import alerts, managed, neighbours, propagation, staleness, volumes
 from .authorization import enforce
 from .core import STATE, install_service
 
@@ -47,7 +47,8 @@ def install() -> None:
 
 def control(application):
     """Adds /strict/settings, /strict/reset, /strict/denied, /strict/neighbours and /strict/boot before moto's own paths."""
-    application = alerts.translate_cbor(enforce(propagation.hide_new_objects(application)))
+    application = propagation.add_routes(propagation.hide_new_objects(application))
+    application = staleness.answer_late(alerts.translate_cbor(enforce(application)))
 
     def answer(environ, start_response):
         path = environ.get("PATH_INFO", "")

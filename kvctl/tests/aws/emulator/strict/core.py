@@ -48,6 +48,10 @@ DEFAULTS = {
     # Requests that are still to miss a new tag, or an object in a new bucket; see `propagation`.
     "late_tag_denials": 0,
     "new_bucket_misses": 0,
+    # The chance of an answer that misses a creation or a deletion, its seed, and how many were given; see `staleness`.
+    "stale": 0.0,
+    "stale_seed": 0,
+    "stale_answers": 0,
     # Longest list in one answer; 0: as asked. With `empty_pages` each list begins with an empty page.
     "page": 0,
     "empty_pages": False,
@@ -61,6 +65,10 @@ DEFAULTS = {
     "free_plan": False,
     # The number of launches that AWS still refuses, because it is validating a new account.
     "unverified_launches": 0,
+    # Whether AWS refuses every launch, because it could not verify the account.
+    "account_blocked": False,
+    # The origin of a route that AWS adds to every route table; none if empty. See `propagation`.
+    "propagated_route": "",
     # Whether AWS forbids the account to create load balancers.
     "balancers_forbidden": False,
     # The organisation's rules; see `organisation`. The exclusions are ids of VPCs and subnets.
@@ -149,6 +157,8 @@ class State:
         self.boots = None
         # The neighbours' VPC and their first descriptions, once a test has added them.
         self.neighbours = None
+        # What the lagging parts of AWS know, once a test has asked for stale answers.
+        self.staleness = None
         self._queue = []
         self._order = itertools.count()
 

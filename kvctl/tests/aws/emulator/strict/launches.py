@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from moto.core.responses import ActionResult
-from moto.ec2.models.instance_types import INSTANCE_TYPES
+from moto.ec2.models.instance_types import INSTANCE_TYPE_OFFERINGS, INSTANCE_TYPES
 from moto.ec2.models.instances import StateReason
 from moto.ec2.responses import EC2Response
 
@@ -14,7 +14,12 @@ FREE_PLAN_TYPES = ("t3.micro", "t3.small", "t4g.micro", "t4g.small", "c7i-flex.l
 
 
 def install() -> None:
-    """Adds an action that moto lacks. Call it before the actions are wrapped."""
+    """Adds what moto lacks: an action, and the instance types of a new region. Call it before the actions are wrapped."""
+    for regions in INSTANCE_TYPE_OFFERINGS.values():
+        regions["ap-southeast-6"] = [
+            {**offering, "Location": offering["Location"].replace("southeast-5", "southeast-6").replace("apse5", "apse6")}
+            for offering in regions["ap-southeast-5"]
+        ]
 
     def get_ebs_default_kms_key_id(_response: object) -> ActionResult:
         return ActionResult({"KmsKeyId": STATE.settings.default_ebs_key})
@@ -45,6 +50,11 @@ def publish_latest_image(call: Call, result: ActionResult) -> None:
         result_of(result)["Parameter"]["Value"] = STATE.settings.latest_image
 
 
+@after("ec2", "RegisterImage")
+def keep_architecture(call: Call, result: object) -> None:
+    call.ec2.amis[result_of(result)["ImageId"]].architecture = call.get("Architecture")
+
+
 @guard("ec2", "RunInstances")
 def same_architecture(call: Call) -> None:
     image, kind = call.ec2.amis.get(call.get("ImageId")), INSTANCE_TYPES.get(call.get("InstanceType"))
@@ -65,6 +75,8 @@ def within_account_limits(call: Call) -> None:
 
 @guard("ec2", "RunInstances")
 def account_is_verified(call: Call) -> None:
+    if STATE.settings.account_blocked and call.parameters().get("DryRun") != "true":
+        call.refuse("Blocked", "This account is currently blocked and not recognized as a valid account.")
     if STATE.settings.unverified_launches and call.parameters().get("DryRun") != "true":
         STATE.settings.update({"unverified_launches": STATE.settings.unverified_launches - 1})
         call.refuse("PendingVerification", "Your request for accessing resources in this region is being validated.")

@@ -1,4 +1,4 @@
-"""Denials and missing objects that only mean that an earlier call has not reached all of AWS yet.
+"""Denials and missing objects that only mean that an earlier call has not reached all of AWS yet, and propagated routes.
 
 The settings count requests instead of seconds, so that a slow client cannot outwait them.
 """
@@ -50,5 +50,22 @@ def hide_new_objects(application: WSGIApplication) -> WSGIApplication:
             return application(environ, start_response)
         get_input_stream(environ).read()
         return Response(NO_SUCH_KEY, 404, content_type="application/xml")(environ, start_response)
+
+    return respond
+
+
+def add_routes(application: WSGIApplication) -> WSGIApplication:
+    """Lists a route in every route table, as a VPN gateway or VPC Route Server propagates it."""
+
+    def respond(environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+        origin = STATE.settings.propagated_route
+        if not origin or environ["REQUEST_METHOD"] != "POST":
+            return application(environ, start_response)
+        by_gateway = origin == "EnableVgwRoutePropagation"
+        target = "<gatewayId>vgw-1</gatewayId>" if by_gateway else "<networkInterfaceId>eni-1</networkInterfaceId>"
+        route = f"<item><destinationCidrBlock>192.168.7.0/24</destinationCidrBlock>{target}<origin>{origin}</origin></item>"
+        response = Response.from_app(application, environ, buffered=True)
+        response.set_data(response.get_data().replace(b"<routeSet>", b"<routeSet>" + route.encode()))
+        return response(environ, start_response)
 
     return respond

@@ -8,7 +8,7 @@ use serde_json::json;
 use testkit::wait::within;
 
 use super::super::background::BackgroundKvctl;
-use super::{LocalTestCluster, open_dashboard};
+use super::{Browser, DashboardProcess, LocalTestCluster, open_dashboard};
 
 const TIMEOUT: Duration = Duration::from_secs(240);
 
@@ -18,19 +18,27 @@ fn pasted_advice_acts_on_the_cluster_of_the_page() {
     let stage = LocalTestCluster::beside_the_default_cluster();
     let pids = stage.pids();
     stage.succeeds("context use local");
-    let (dashboard, mut browser) = open_dashboard(&stage, "stage");
+    // The second terminal has neither the variable for the context nor that for the state directory.
+    let dashboard = DashboardProcess::of(stage.command("dashboard -o json").env("KVCTL_CONTEXT", "stage"));
+    let mut browser = Browser::started(&stage.path("browser"));
+    browser.open(&dashboard.link);
+    let paste = |browser: &mut Browser, selector: &str| {
+        let command = browser.text(selector);
+        let line = command.strip_prefix("kvctl ").expect("a command");
+        let output = stage.command(line).env_remove("KVCTL_STATE_DIR").output().expect("kvctl runs");
+        assert!(output.status.success(), "{command}: {output:?}");
+        browser.wait_for("#word", "Healthy");
+    };
 
     stage.kill([&pids["b1"]]);
     browser.wait_for("#conditions code", "node start");
-    let command = browser.text("#conditions code");
-    assert!(command.contains("stage") && stage.run("cluster status stage").stdout.contains(&command), "{command}");
-    stage.succeeds(command.strip_prefix("kvctl ").expect("a command"));
-    browser.wait_for("#word", "Healthy");
+    paste(&mut browser, "#conditions code");
 
     stage.succeeds("cluster down stage");
-    browser.wait_for("#advice", "kvctl cluster up stage");
+    browser.wait_for("#word", "Stopped");
+    paste(&mut browser, "#advice code");
     drop(dashboard);
-    browser.wait_for("#advice", "kvctl --context stage dashboard");
+    browser.wait_for("#advice", "--context stage dashboard");
 }
 
 #[test]
@@ -49,7 +57,7 @@ fn a_roll_shows_its_progress_and_then_how_to_resume_it() {
     let left: serde_json::Value = serde_json::from_str(&left).expect("JSON");
     let done = left["unfinished_roll"]["done"].as_array().expect("an unfinished roll").len();
     browser.wait_for("#work", &format!("{done} of 6 nodes are done"));
-    assert!(browser.visible("#work code").starts_with("kvctl rolling-restart --resume"));
+    assert!(browser.visible("#work code").contains(" rolling-restart --resume"));
     assert!(browser.title().contains("with unfinished work") && !browser.visible("main").contains("cluster up"));
     browser.save_screenshots("rolling");
 

@@ -1,5 +1,6 @@
 //! The charts draw only what was measured, under a steady load of 40 reads and 20 writes a second.
 
+use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -10,6 +11,7 @@ use kvclient::{Client, Config, Options, PutOptions};
 use kvnode_runtime::clock;
 use testkit::wait::within;
 
+use super::contact::sign_in;
 use super::{Browser, LocalTestCluster, open_dashboard};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -160,4 +162,67 @@ fn refusals_are_a_series_of_their_own() {
         browser.reload();
         browser.visible("#rates figcaption b").starts_with("0/s|0/s|0/s|6")
     });
+}
+
+/// The manual's haproxy in front of a cluster.
+struct Haproxy {
+    process: Child,
+    address: String,
+}
+
+impl Haproxy {
+    fn start(local: &LocalTestCluster) -> Self {
+        let (endpoints, ca_pem, _) = local.credentials();
+        std::fs::write(local.path("haproxy-ca.pem"), ca_pem).expect("written");
+        let address =
+            std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port").to_string();
+
+        let mut text = include_str!("../../../../../docs/operations/load-balancers/haproxy.cfg")
+            .replace("10.0.0.10:443 ssl crt /etc/haproxy/kvstore.pem alpn h2,http/1.1", &address)
+            .replace("/etc/haproxy/ca.pem", &local.path("haproxy-ca.pem").to_string_lossy());
+        for (index, endpoint) in endpoints.iter().enumerate() {
+            text = text.replace(&format!("10.0.{}.11:8080", index + 1), endpoint.trim_start_matches("https://"));
+        }
+        std::fs::write(local.path("haproxy.cfg"), text).expect("written");
+
+        let process = Command::new("haproxy").arg("-f").arg(local.path("haproxy.cfg")).spawn().expect("haproxy starts");
+        within(TIMEOUT, "haproxy listens", || std::net::TcpStream::connect(&address).is_ok());
+        Self { process, address }
+    }
+}
+
+impl Drop for Haproxy {
+    fn drop(&mut self) {
+        drop(self.process.kill());
+        drop(self.process.wait());
+    }
+}
+
+#[test]
+#[ignore = "deep: page"]
+fn behind_a_load_balancer_the_rate_stays_that_of_one_node() {
+    let local = LocalTestCluster::started();
+    // The nodes' counters then differ by far more than any of them grows between two samples.
+    local.succeeds(&format!("bench --endpoint {} --duration 2s", local.credentials().0[0]));
+    let _load = SteadyLoad::start(&local, &local.credentials().2);
+    let haproxy = Haproxy::start(&local);
+    let mut browser = Browser::started(&local.path("browser"));
+    browser.open(&format!("http://{}/ui/", haproxy.address));
+    sign_in(&mut browser, &local.credentials().2);
+    browser.wait_for("#rates h3", "Rate of ");
+    let title = browser.text("#rates h3");
+
+    let mut samples = std::collections::BTreeSet::new();
+    within(TIMEOUT, "the page has taken several samples", || {
+        if let Some(rate) = browser.text("#rates figcaption b").strip_suffix("/s") {
+            assert!((0.0..=44.0).contains(&rate.parse::<f64>().expect("a rate")), "{rate}");
+            samples.insert(browser.text("#freshness"));
+        }
+        assert_eq!(browser.text("#rates h3"), title);
+        samples.len() >= 6
+    });
+
+    local.kill([&local.pids()[title.trim_start_matches("Rate of ")]]);
+    browser.wait_for("#word", "Degraded");
+    assert_ne!(browser.text("#rates h3"), title);
 }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{Browser, LocalTestCluster, open_dashboard};
 
-fn sign_in(browser: &mut Browser, token: &str) {
+pub(super) fn sign_in(browser: &mut Browser, token: &str) {
     browser.evaluate(&format!("document.getElementById('token').value = {}", json!(token)));
     browser.evaluate("document.getElementById('sign-in').requestSubmit()");
 }
@@ -17,7 +17,7 @@ fn assert_signed_out(browser: &mut Browser, reason: &str) {
     assert!(!browser.text("body").contains("b1") && browser.visible(".data").is_empty(), "{}", browser.text("body"));
 }
 
-fn open_node_page(local: &LocalTestCluster) -> Browser {
+pub(super) fn open_node_page(local: &LocalTestCluster) -> Browser {
     let mut browser = Browser::started(&local.path("node-browser"));
     browser.open(&format!("{}/ui/", local.credentials().0[0]));
     browser
@@ -65,7 +65,7 @@ fn a_page_whose_server_is_gone_changes_its_title_and_gives_a_new_link() {
     let (dashboard, mut browser) = open_dashboard(&local, "");
     assert_eq!(browser.title(), "Healthy – local");
     drop(dashboard);
-    browser.wait_for("#advice", "Get a new link:\nkvctl dashboard");
+    browser.wait_for("#advice", "Get a new link:\nkvctl --state-dir");
     assert_eq!(browser.title(), "Disconnected – local");
 
     let mut browser = open_node_page(&local);
@@ -73,7 +73,7 @@ fn a_page_whose_server_is_gone_changes_its_title_and_gives_a_new_link() {
     browser.wait_for("#word", "Healthy");
     local.kill([&local.pids()["a1"]]);
     browser.wait_for("#old", "Everything below is old");
-    assert_eq!(browser.title(), "Disconnected – kvstore");
+    assert_eq!(browser.title(), "Disconnected – local");
     browser.save_screenshots("disconnected");
 
     let link = browser.evaluate("document.querySelector('#advice a').href");

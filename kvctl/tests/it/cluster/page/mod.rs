@@ -6,6 +6,7 @@ mod advice;
 mod browser;
 mod charts;
 mod contact;
+mod states;
 
 use std::time::Duration;
 
@@ -53,7 +54,7 @@ fn browser_dashboard_follows_failures_restarts_and_resizes() {
     eventually("the killed node is red", || browser.evaluate(tone) == "bad");
     assert!(killed.elapsed() < MAX_DETECTION_TIME, "{:?}", killed.elapsed());
     assert_eq!(browser.evaluate(word), "Degraded");
-    browser.wait_for("#conditions code", "kvctl node start b1");
+    browser.wait_for("#conditions code", "node start b1");
     local.succeeds("cluster up");
     eventually("it is back", || browser.evaluate(word) == "Healthy");
     eventually("its return is an event", || browser.text("#events").contains("b1 is back"));
