@@ -85,7 +85,10 @@ def make_mirror(source: Etcd, keys: int) -> float:
         count = {"key": encode(PREFIX), "range_end": encode(PREFIX_END), "count_only": True}
         began = time.monotonic()
         with subprocess.Popen(EtcdTools(source, {}).etcdctl(*flags), stdout=subprocess.DEVNULL) as process:
-            while process.poll() is None and int(EtcdTools(target, {}).post("/v3/kv/range", [count]).get("count", 0)) < keys:
+            while (
+                process.poll() is None
+                and int(EtcdTools(target, {}).post("/v3/kv/range", [count]).get("count", 0)) < keys
+            ):
                 time.sleep(1)
             if process.returncode is not None:
                 raise RuntimeError("etcdctl make-mirror has ended")
@@ -95,21 +98,32 @@ def make_mirror(source: Etcd, keys: int) -> float:
 
 def connect(store: Source) -> tuple[http.client.HTTPSConnection, dict[str, str]]:
     address = store.endpoints[0].removeprefix("https://")
-    headers = {"Authorization": f"Bearer {Path(store.token_file).read_text().strip()}"} if store.token_file else {}
-    return http.client.HTTPSConnection(address, timeout=60, context=ssl.create_default_context(cafile=store.ca_file)), headers
+    context = ssl.create_default_context(cafile=store.ca_file)
+    headers: dict[str, str] = {}
+    if store.token_file:
+        headers["Authorization"] = f"Bearer {Path(store.token_file).read_text().strip()}"
+    return http.client.HTTPSConnection(address, timeout=60, context=context), headers
 
 
 def write_steadily(source: Source, writer: int) -> dict[str, float]:
     """Sends one writer's share of the requests, and returns the time at which each key was acknowledged."""
-    (connection, headers), acknowledged, began = connect(source), {}, time.monotonic()
+    connection, headers = connect(source)
+    acknowledged: dict[str, float] = {}
+    began = time.monotonic()
     for first in range(writer * WRITES_PER_REQUEST, LAG_SECONDS * WRITES_PER_SECOND, WRITERS * WRITES_PER_REQUEST):
         time.sleep(max(0, began + first / WRITES_PER_SECOND - time.monotonic()))
         keys = [f"{PREFIX}lag/{number}" for number in range(first, first + WRITES_PER_REQUEST)]
         value = encode("v" * VALUE_BYTES)
         if isinstance(source, Etcd):
-            path, body = "/v3/kv/txn", json.dumps({"success": [{"request_put": {"key": encode(key), "value": value}} for key in keys]})
+            path, body = (
+                "/v3/kv/txn",
+                json.dumps({"success": [{"request_put": {"key": encode(key), "value": value}} for key in keys]}),
+            )
         else:
-            path, body = "/v1/batch", json.dumps({"operations": [{"op": "put", "key": key, "value": value} for key in keys]})
+            path, body = (
+                "/v1/batch",
+                json.dumps({"operations": [{"op": "put", "key": key, "value": value} for key in keys]}),
+            )
         connection.request("POST", path, body, headers | {"Content-Type": "application/json"})
         connection.getresponse().read()
         acknowledged |= dict.fromkeys(keys, time.monotonic())
@@ -122,7 +136,8 @@ def follow(source: Source, target: Kvstore) -> tuple[float, float]:
     """Returns the 99th percentile of the milliseconds until a watch of the target shows a write, and the follower's MiB."""
     connection, headers = connect(target)
     connection.request("GET", f"/v1/kv-watch?prefix={PREFIX}lag/&present=false", headers=headers)
-    events, arrived = connection.getresponse(), {}
+    events = connection.getresponse()
+    arrived: dict[str, float] = {}
 
     def receive() -> None:
         while len(arrived) < LAG_SECONDS * WRITES_PER_SECOND:
@@ -166,4 +181,8 @@ def measure_source(kind: str, keys: int) -> dict[str, float]:
 
 
 def mirror() -> dict[str, dict[str, float]]:
-    return {f"{kind}, {keys:,} keys".replace(",0", " 0"): measure_source(kind, keys) for keys in SIZES for kind in ("etcd", "kvstore")}
+    return {
+        f"{kind}, {keys:,} keys".replace(",0", " 0"): measure_source(kind, keys)
+        for keys in SIZES
+        for kind in ("etcd", "kvstore")
+    }

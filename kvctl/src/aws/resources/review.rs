@@ -44,7 +44,7 @@ pub(crate) fn review_cluster(
     Ok(())
 }
 
-/// Refuses to set up a load balancer that admits nobody. The clients of an existing cluster may connect to its nodes
+/// Refuses to set up a load balancer that no client can reach. The clients of an existing cluster may connect to its nodes
 /// directly, so a restore or any other change gets only a warning.
 fn review_clients(
     session: &Session,

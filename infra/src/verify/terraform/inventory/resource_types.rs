@@ -166,7 +166,7 @@ impl ResourceType {
         }
     }
 
-    /// Returns `None` if the answer depends on a value that is known only after the apply.
+    /// Returns `None` if the result depends on a value that is known only after the apply.
     fn any_holds<'a>(
         &self,
         reader: &ResourceReader<'a>,

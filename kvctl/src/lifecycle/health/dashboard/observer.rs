@@ -53,7 +53,7 @@ pub(crate) trait ClusterManager {
     fn assess(&self) -> LocalBoxFuture<'_, ProviderView>;
 }
 
-/// What only the provider of a cluster knows.
+/// The facts about a cluster that only its provider knows.
 #[derive(Default)]
 pub(crate) struct ProviderView {
     /// Whether every node was stopped on purpose.

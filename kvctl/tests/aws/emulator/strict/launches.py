@@ -17,7 +17,10 @@ def install() -> None:
     """Adds what moto lacks: an action, and the instance types of a new region. Call it before the actions are wrapped."""
     for regions in INSTANCE_TYPE_OFFERINGS.values():
         regions["ap-southeast-6"] = [
-            {**offering, "Location": offering["Location"].replace("southeast-5", "southeast-6").replace("apse5", "apse6")}
+            {
+                **offering,
+                "Location": offering["Location"].replace("southeast-5", "southeast-6").replace("apse5", "apse6"),
+            }
             for offering in regions["ap-southeast-5"]
         ]
 

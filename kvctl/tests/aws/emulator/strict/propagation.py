@@ -63,7 +63,9 @@ def add_routes(application: WSGIApplication) -> WSGIApplication:
             return application(environ, start_response)
         by_gateway = origin == "EnableVgwRoutePropagation"
         target = "<gatewayId>vgw-1</gatewayId>" if by_gateway else "<networkInterfaceId>eni-1</networkInterfaceId>"
-        route = f"<item><destinationCidrBlock>192.168.7.0/24</destinationCidrBlock>{target}<origin>{origin}</origin></item>"
+        route = (
+            f"<item><destinationCidrBlock>192.168.7.0/24</destinationCidrBlock>{target}<origin>{origin}</origin></item>"
+        )
         response = Response.from_app(application, environ, buffered=True)
         response.set_data(response.get_data().replace(b"<routeSet>", b"<routeSet>" + route.encode()))
         return response(environ, start_response)

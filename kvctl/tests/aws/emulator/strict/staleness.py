@@ -25,7 +25,15 @@ from .core import STATE, Call, Refusal
 from .requests import NOT_FOUND
 
 READS = ("Describe", "Get", "List", "Head", "GET ", "HEAD ")
-CREATIONS = ("Create", "Allocate", "RunInstances", "ImportCertificate", "RequestCertificate", "PutParameter", "PUT bucket")
+CREATIONS = (
+    "Create",
+    "Allocate",
+    "RunInstances",
+    "ImportCertificate",
+    "RequestCertificate",
+    "PutParameter",
+    "PUT bucket",
+)
 DELETIONS = ("Delete", "Release", "Terminate", "DELETE bucket")
 # The parameters that name what a call creates, by service, and the code for a resource that is not found.
 NAMED = {
@@ -97,7 +105,9 @@ def _parse(environ: WSGIEnvironment, service: str) -> Request | None:
         return Request(service, parameters["Action"], parameters)
     # CloudWatch has the action at the end of the path, and Route 53 has only methods.
     action = environ["PATH_INFO"].rpartition("/")[2] if service == "monitoring" else f"{environ['REQUEST_METHOD']} "
-    return Request(service, action, {"path": environ["PATH_INFO"], "query": environ.get("QUERY_STRING", ""), "body": body.hex()})
+    return Request(
+        service, action, {"path": environ["PATH_INFO"], "query": environ.get("QUERY_STRING", ""), "body": body.hex()}
+    )
 
 
 def _stale_answer(memory: Memory, request: Request) -> Response | None:
@@ -119,7 +129,11 @@ def _stale_answer(memory: Memory, request: Request) -> Response | None:
 def _remember(memory: Memory, request: Request, answer: Response) -> None:
     if request.action.startswith(READS) and answer.status_code < 500:
         memory.answers[request.key] = (memory.changes.get(request.service, 0), answer)
-    if answer.status_code >= 300 or not request.action.startswith(CREATIONS + DELETIONS) or request.action.endswith("Tags"):
+    if (
+        answer.status_code >= 300
+        or not request.action.startswith(CREATIONS + DELETIONS)
+        or request.action.endswith("Tags")
+    ):
         return
 
     memory.changes[request.service] = memory.changes.get(request.service, 0) + 1
@@ -139,7 +153,9 @@ def answer_late(application: WSGIApplication) -> WSGIApplication:
 
     def respond(environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         scope = CREDENTIAL.search(environ.get("HTTP_AUTHORIZATION", ""))
-        is_exempt = not scope or INSTANCE.fullmatch(scope[1]) or "terraform" in environ.get("HTTP_USER_AGENT", "").lower()
+        is_exempt = (
+            not scope or INSTANCE.fullmatch(scope[1]) or "terraform" in environ.get("HTTP_USER_AGENT", "").lower()
+        )
         request = _parse(environ, scope[3]) if scope and STATE.settings.stale and not is_exempt else None
         if request is None:
             return application(environ, start_response)

@@ -93,8 +93,10 @@ impl Variant<'_> {
 #[test]
 fn each_type_is_reported_exactly_if_it_is_public_behind_an_open_group() {
     let mut public_types = 0;
-    // An attachment is as public as its interface, and `pull_requests` tests that.
-    for (kind, row) in TABLE.types.iter().filter(|(kind, _)| *kind != "aws_network_interface_sg_attachment") {
+    // Rules and attachments have readers of their own, which need more attributes. `pull_requests` tests those.
+    let has_own_reader =
+        |kind: &str| kind.ends_with("_sg_attachment") || (kind.contains("security_group") && kind.ends_with("_rule"));
+    for (kind, row) in TABLE.types.iter().filter(|(kind, _)| !has_own_reader(kind)) {
         let shows_subnets = !row.subnets.is_empty() || row.subnet_group.is_some() || row.cluster.is_some();
         let shows_subnets = shows_subnets || kind.starts_with("aws_launch_");
         let when_public = if shows_subnets { Fail } else { Unknown };
