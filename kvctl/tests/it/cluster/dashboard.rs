@@ -123,10 +123,12 @@ fn dashboard_requires_cookie_and_proxies_only_status_reads() {
     local.kill([&local.pids()["a1"]]);
     assert_eq!((answering(), json("/v1/ring")["replicas"].as_u64()), (3, Some(3)), "another node reports the ring");
 
+    // A variable chose the state directory, and the terminal into which the advice is pasted may lack it.
+    let pasted = format!("kvctl --state-dir {} node start a1", local.path("state").display());
     eventually("the advice is that of the status", || {
         let conditions =
             [json("/looks.json")["health"]["conditions"].take(), local.json(10, "cluster status")["conditions"].take()];
-        conditions.iter().all(|conditions| conditions[0]["advice"]["commands"][0] == "kvctl node start a1")
+        conditions.map(|mut all| all[0]["advice"]["commands"][0].take()) == [pasted.as_str(), "kvctl node start a1"]
     });
 
     let pid = Pid::from_raw(i32::try_from(dashboard.child.id()).expect("a pid"));

@@ -150,7 +150,7 @@ async fn cluster_views_return_the_expected_json() {
     assert_eq!(format!("{{\"nodes\":{nodes}"), text(send_request(&api, "GET /v1/nodes", &[], "").await));
     insta::assert_snapshot!(nodes.split_once("},").expect("several").0, @r#"[{"id":"00000000000000000000000000000001","name":"a1","zone":"a","state":"alive","since":"2023-11-14T22:13:20Z","incarnation":2,"version":"0.1.0","api":"127.0.1.1:8080","peer":"127.0.1.1:7946","gossip":"127.0.1.1:7947","epoch":7,"in_ring":true,"hints":0,"connected":true"#);
     let explained = text(send_request(&api, "GET /v1/kv/a%2Fb?explain=true", &[], "").await);
-    insta::assert_snapshot!(explained, @r#"{"key":"a/b","partition":113,"epoch":7,"replicas":[{"node":"a1","zone":"a","answered":true,"tombstone":false,"latency_micros":250,"hints":0},{"node":"b1","zone":"b","answered":false,"tombstone":false,"hints":0}]}"#);
+    insta::assert_snapshot!(explained, @r#"{"key":"a/b","partition":113,"epoch":7,"replicas":[{"node":"a1","zone":"a","answered":true,"tombstone":false,"expired":false,"latency_micros":250,"hints":0},{"node":"b1","zone":"b","answered":false,"tombstone":false,"expired":false,"hints":0}]}"#);
 }
 
 #[tokio::test]
