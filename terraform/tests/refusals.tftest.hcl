@@ -534,7 +534,7 @@ run "a_tag_of_the_cluster" {
   command = plan
 
   variables {
-    tags = { environment = "mine" }
+    tags = { managedby = "mine" }
   }
 
   expect_failures = [var.tags]
