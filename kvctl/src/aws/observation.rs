@@ -23,7 +23,6 @@ use super::nodes::roll_driver::preview_settings;
 use super::resources::observe::{self, ObservedPlan};
 use super::resources::{overview, preflight, review, short_plan};
 use super::state::StatePlan;
-use super::target::{read_network, saved_spec_file};
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::lifecycle::node_settings;
@@ -127,8 +126,7 @@ impl<'a> PendingChange<'a> {
 
         self.nodes.add_to(&mut plan, observed, steps, self.image.as_deref());
         self.failed_boots.add_to(&mut plan);
-        let recorded =
-            read_network(&saved_spec_file(&target.dir)).ok().map(|saved| Specification::Aws(Box::new(saved)));
+        let recorded = target.saved_network().ok().map(|saved| Specification::Aws(Box::new(saved)));
         plan.add_specification(recorded.as_ref(), &Specification::Aws(Box::new(target.settled_network())));
         self.add_settings(&mut plan)?;
         self.credentials.add_to(&mut plan);

@@ -22,7 +22,7 @@ use super::binaries::{self, BinarySelector, HashedBinary, RecordedPrograms};
 use super::failure::{self, CommandStage};
 use super::state_dir;
 use crate::aws::control::material::{self, ClusterDirMaterial};
-use crate::aws::target::saved_spec_file;
+use crate::aws::target::{read_network, saved_spec_file};
 use crate::context::{AwsEngine, AwsLocation, ClusterContext, Contexts};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -248,6 +248,14 @@ impl AwsTarget {
     pub(crate) fn settled_network(&self) -> Network {
         Network::parse_with(self.network.settled_draft(), self.network.existing().clone())
             .unwrap_or_else(|_| self.network.clone())
+    }
+
+    /// Returns the network that the last `up` saved in the state directory.
+    ///
+    /// # Errors
+    /// No specification is saved, or it is not valid.
+    pub(crate) fn saved_network(&self) -> Result<Network, CommandError> {
+        read_network(&saved_spec_file(&self.dir))
     }
 
     fn save_specification(&self) -> Result<(), CommandError> {

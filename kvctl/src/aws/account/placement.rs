@@ -7,7 +7,6 @@ use infra::provider::aws::{probe_addresses, vpc_layout};
 
 use super::connection::{AwsConnection, AwsTarget};
 use super::failure::{self, CommandStage};
-use crate::aws::target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::layout::invalid_spec_error;
@@ -55,7 +54,7 @@ async fn fetch_vpc_layout(
 /// Refuses a change of `vpc_id`. Nodes in two VPCs cannot form one cluster, so a move would replace them all at once.
 fn refuse_other_vpc(target: &AwsTarget) -> Result<(), CommandError> {
     // A new cluster has no saved specification to compare with.
-    let Ok(saved) = read_network(&saved_spec_file(&target.dir)) else { return Ok(()) };
+    let Ok(saved) = target.saved_network() else { return Ok(()) };
     if saved.vpc_id() == target.network.vpc_id() {
         return Ok(());
     }

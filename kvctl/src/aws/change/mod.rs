@@ -26,7 +26,6 @@ use super::account::connection::{AwsConnection, AwsTarget};
 use super::account::{failure, volumes};
 use super::nodes::maintenance::{MaintenanceReport, join_names};
 use super::nodes::replace;
-use super::target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
@@ -357,7 +356,7 @@ fn load_transition(target: &AwsTarget) -> Result<SavedTransition, CommandError> 
     let path = transition_file(target);
     let Some(bytes) = read_bounded(&path, MAX_FILE_BYTES)? else {
         // A new cluster has no saved specification, so it starts from the desired one.
-        let last = read_network(&saved_spec_file(&target.dir)).unwrap_or_else(|_| target.network.clone());
+        let last = target.saved_network().unwrap_or_else(|_| target.network.clone());
         return Ok(SavedTransition { origin: TransitionState::at_rest(&last), existing: last.existing().clone() });
     };
     serde_json::from_slice(&bytes).map_err(|error| {

@@ -22,7 +22,6 @@ use crate::aws::control::instances::{InstanceList, ReloadOutcome};
 use crate::aws::control::material;
 use crate::aws::state::AwsCommand;
 use crate::aws::state::summary::ClusterSummary;
-use crate::aws::target::{read_network, saved_spec_file};
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -175,8 +174,7 @@ impl PendingCredentials {
 
         let summary = ClusterSummary::read(session, target, connected).await.unwrap_or_default();
         let days = |network: &Network| network.draft().certificate_days.unwrap_or(u16::MAX);
-        let is_shortened =
-            read_network(&saved_spec_file(&target.dir)).is_ok_and(|saved| days(&target.network) < days(&saved));
+        let is_shortened = target.saved_network().is_ok_and(|saved| days(&target.network) < days(&saved));
         let is_due = is_shortened || summary.renewal_after.is_some_and(|due_after| due_after < now);
         Self { renewal: is_due.then(|| certificates.owners()), is_undelivered: summary.has_undelivered_credentials }
     }

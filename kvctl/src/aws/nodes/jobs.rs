@@ -23,7 +23,6 @@ use crate::aws::account::failure::{self, DURING_UP};
 use crate::aws::control::instances::{InstanceError, InstanceList};
 use crate::aws::control::prometheus_token;
 use crate::aws::state::AwsCommand;
-use crate::aws::target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::plan::{Action, Change, ClusterPlan, HazardKind, Subject};
@@ -67,8 +66,7 @@ impl JobChange {
         let network = &target.network;
         let jobs = |network: &Network| [network.has_backups(), network.has_alerts(), network.has_prometheus()];
         // A new cluster has no saved specification, so all its jobs count as off.
-        let switches =
-            [read_network(&saved_spec_file(&target.dir)).as_ref().map(jobs).unwrap_or_default(), jobs(network)];
+        let switches = [target.saved_network().as_ref().map(jobs).unwrap_or_default(), jobs(network)];
         let has_instances = observed.of(Kind::Instance).next().is_some();
 
         let script = scripts::jobs_command(network, &connected.caller.account, &connected.job_digests());

@@ -10,7 +10,6 @@ use infra::resource::Kind;
 
 use crate::aws::account::connection::{AwsConnection, AwsTarget};
 use crate::aws::state;
-use crate::aws::target::{read_network, saved_spec_file};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::options::UpOptions;
@@ -63,8 +62,8 @@ fn review_clients(
     }
 
     let blocks = |network: &Network| BTreeSet::from_iter(network.clients().to_vec());
-    let changes_access = read_network(&saved_spec_file(&target.dir))
-        .is_ok_and(|recorded| recorded.is_internal() || blocks(&recorded) != blocks(network));
+    let changes_access =
+        target.saved_network().is_ok_and(|recorded| recorded.is_internal() || blocks(&recorded) != blocks(network));
     if options.restore_command.is_none() && (changes_access || is_new(target, observed)?) {
         return Err(CommandError::new(Exit::Refused, PROBLEM).hint(format!("nothing was changed; {FIX}")));
     }

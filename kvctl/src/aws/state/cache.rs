@@ -14,7 +14,6 @@ use super::bundle::FileSet;
 use super::record::ClusterConfig;
 use crate::aws::account::connection::{AwsTarget, resolve};
 use crate::aws::account::state_dir::save_json;
-use crate::aws::target::{read_network, saved_spec_file};
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::lifecycle::layout::invalid_spec_error;
@@ -82,7 +81,7 @@ pub(super) fn lock_cache(dir: &ClusterDir) -> Result<File, state::Error> {
 
 /// Returns the cluster as the directory has it now, which may differ from the specification given to the command.
 pub(crate) fn saved_target(session: &Session, target: &AwsTarget) -> Result<Option<AwsTarget>, CommandError> {
-    if read_network(&saved_spec_file(&target.dir)).is_err() {
+    if target.saved_network().is_err() {
         return Ok(None);
     }
     resolve(session, &ClusterRequest::recorded(&target.state_entry.label)).map(Some)
@@ -113,7 +112,7 @@ pub(super) fn write_config(
     save_context::check_writable(session, &target.state_entry.label)?;
 
     // A new directory has no saved specification yet, so the profile comes from the command's own.
-    let local = read_network(&saved_spec_file(&target.dir)).unwrap_or_else(|_| target.network.clone());
+    let local = target.saved_network().unwrap_or_else(|_| target.network.clone());
     let spec = NetworkSpec { profile: local.draft().profile.clone(), ..config.network.clone() };
     let network =
         Network::parse_with(spec, config.existing.clone()).map_err(|problems| invalid_spec_error(&problems))?;
