@@ -4,6 +4,7 @@
 //! packets after the plan are those that reach it and that a group admits, and the same set before the plan is
 //! subtracted. Packets that a group newly admits are left out, because they are reported for the group.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use ipnet::IpNet;
@@ -102,6 +103,9 @@ struct MemberComparison<'a> {
     tracer: ArrivalTracer<'a>,
     prior_tracer: ArrivalTracer<'a>,
     exposures: BTreeMap<&'a str, GroupExposure<'a>>,
+    /// The groups that were open before the plan. Only they can expose a member whose groups are unknown, and comparing
+    /// each such member with all groups would take quadratic time.
+    open_groups: OnceCell<Vec<&'a InventoryGroup>>,
 }
 
 /// Compares each member with its version before the plan. `unseen` holds, by member, the placeholders for groups
@@ -113,7 +117,15 @@ pub(super) fn find_exposures<'a>(
 ) -> Vec<GroupExposure<'a>> {
     let tracer = ArrivalTracer::of(index);
     let prior_tracer = ArrivalTracer::of(prior);
-    let mut comparison = MemberComparison { index, prior, unseen, tracer, prior_tracer, exposures: BTreeMap::new() };
+    let mut comparison = MemberComparison {
+        index,
+        prior,
+        unseen,
+        tracer,
+        prior_tracer,
+        exposures: BTreeMap::new(),
+        open_groups: OnceCell::new(),
+    };
     for place in index.places.keys() {
         if comparison.is_changed(place) {
             comparison.compare(place);
@@ -231,10 +243,22 @@ impl<'a> MemberComparison<'a> {
             let possible = self.packets_to_unknown_groups(interfaces);
             if !possible.is_empty() {
                 let reach = Reach { certain: PacketSet::none(), possible };
-                groups.extend(self.index.inventory.groups.iter().map(|group| member_group(group, &reach)));
+                groups.extend(self.open_groups().iter().map(|group| member_group(group, &reach)));
             }
         }
         groups
+    }
+
+    fn open_groups(&self) -> &[&'a InventoryGroup] {
+        self.open_groups
+            .get_or_init(|| self.index.inventory.groups.iter().filter(|group| self.stays_open(group)).collect())
+    }
+
+    /// Whether the group admits public packets that it also admitted before the plan.
+    fn stays_open(&self, group: &'a InventoryGroup) -> bool {
+        let rules = parse_rules(self.index, group, Direction::In);
+        let admitted = to_set(rules.iter().filter(|rule| rule.has_addresses()).map(|rule| &rule.form));
+        !admitted.difference(&NON_PUBLIC).difference(&newly_admitted(self.prior, group, &rules)).is_empty()
     }
 
     /// Whether `place` is a listener all of whose untraced paths lead through another stack.
