@@ -149,7 +149,8 @@ fn both_engines_take_the_same_options() {
     options::assert_options_applied(&lab.bed, "terraform", |line| lab.kvctl(line));
     std::fs::write(lab.bed.file("options.yaml"), OPTIONS.replace("key/1", "key/9")).expect("written");
     // Changing the KMS key replaces no volume.
-    let plan = lab.kvctl("cluster plan -f options.yaml").exits(10);
+    let plan = lab.kvctl("cluster plan -f options.yaml");
+    plan.exits(10);
     assert!(plan.stdout.starts_with("CHANGES  kvstore-dev: specification  "), "{}", plan.stdout);
 }
 
