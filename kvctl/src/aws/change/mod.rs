@@ -302,8 +302,8 @@ impl<'a> NodeChange<'a> {
     }
 }
 
-/// Whether the unfinished change has left the ring to change or instances to replace. A roll that was refused leaves
-/// [`FILE`] without such work.
+/// Whether the unfinished change has left the ring to change or instances to replace. A run that was killed after its
+/// last replacement leaves [`FILE`] without such work.
 pub(super) fn has_work_left(target: &AwsTarget, observed: &ObservedCluster) -> Result<bool, CommandError> {
     let transition = NodeTransition::between(&load_transition(target)?.origin, &target.network, observed);
     Ok(transition.origin.ring_unsettled || !transition.outdated.is_empty())

@@ -9,7 +9,7 @@ use std::time::Duration;
 use infra::plan::{NodeTransition, TransitionState};
 use infra::topology::NodeName;
 
-use super::{NodeChange, StageEngine, StageScope, StagesOutcome, ring, save_transition};
+use super::{NodeChange, StageEngine, StageScope, StagesOutcome, has_work_left, ring, save_transition};
 use crate::aws::account::connection::AwsTarget;
 use crate::aws::account::failure::DURING_UP;
 use crate::aws::control::roll::AwsRollDriver;
@@ -95,10 +95,19 @@ impl NodeChange<'_> {
                 remaining.replaced.clear();
                 remaining.images.retain(|instance_id, _| !self.refreshed.contains(instance_id));
                 save_transition(target, &remaining, target.network.existing())?;
+                Box::pin(self.end_unless_work_is_left()).await?;
             }
             return Err(error);
         }
         Ok(())
+    }
+
+    /// If a refused roll was all of the change, later plans must not offer to finish that change. The saved transition
+    /// stays if AWS cannot be read, so that the refusal remains the error of this run.
+    async fn end_unless_work_is_left(&self) -> Result<(), CommandError> {
+        let Ok((_, observation)) = self.observe_resources().await else { return Ok(()) };
+        let is_mid_roll = replace::nodes_in_progress(&self.target.dir)?.is_some_and(|nodes| !nodes.is_empty());
+        if is_mid_roll || has_work_left(self.target, &observation.observed)? { Ok(()) } else { self.end() }
     }
 
     /// Whether an earlier run finished the ring change. The leaving zones must not be built up again then.

@@ -303,7 +303,7 @@ fn killed_refresh_is_resumed_and_a_refused_one_blocks_no_repair() {
     schedule.repair().exits(0);
     bed.client().configure(&json!({ "hung_instances": [id_of(&bed, "node-c1")] }));
     cluster.kvctl(&format!("{UP} --refresh-image"), 13);
-    assert!(transition().is_string());
+    assert!(transition().is_null(), "nothing is left to finish");
     terminate(&bed, "c1");
     schedule.repair().exits(0);
 
