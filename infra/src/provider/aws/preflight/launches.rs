@@ -19,8 +19,12 @@ pub(super) const LAUNCH_ACTION: &str = "ec2:RunInstances";
 /// Sends one dry run for each subnet, and reports the first denial. The instances' dependencies must exist.
 pub async fn preflight_launches(clients: &AwsClients, plan: &Plan, is_terraform: bool) -> PreflightReport {
     let ids: ResourceIds = plan.ids.iter().cloned().collect();
+    // Replacements are planned in the order in which AWS lists the old instances, but each run must name the same node.
+    let mut steps = Vec::from_iter(&plan.steps);
+    steps.sort_by_key(|step| &step.key);
+
     let mut checked_subnets = BTreeSet::new();
-    for step in &plan.steps {
+    for step in steps {
         let StepAction::Create { resource } = &step.action else { continue };
         let Spec::Instance(spec) = &resource.spec else { continue };
         if !checked_subnets.insert(&spec.subnet) {
