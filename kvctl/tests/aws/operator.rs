@@ -162,7 +162,7 @@ fn status_doctor_and_the_audit_log_come_from_the_nodes() {
         &["\"conditions\"", "\"next_failure\"", "\"kinds\""],
     );
     assert_output(kvctl_with_plugin(&bed, "doctor"), 10, &["TROUBLE", "kvstore-dev: health", advice]);
-    fetch_dashboard_data(&bed, advice);
+    fetch_dashboard_data(&bed, &format!("kvctl --state-dir {} node start b1", bed.file("state").display()));
     bed.kvctl("node start b1").exits(0);
     assert_output(kvctl_with_plugin(&bed, "doctor"), 0, &["HEALTHY"]);
 

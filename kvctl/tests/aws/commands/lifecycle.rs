@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::assert_no_changes;
 use crate::harness::{AwsTestBed, DOWN, PLAN, UP};
 use crate::network::reference_lines;
+use crate::state::read_record;
 
 const DOWN_KEEPING_DATA: &str = "cluster down kvstore-dev --provider aws --yes";
 
@@ -45,15 +46,17 @@ fn down_keeps_volumes_and_secrets_for_next_up() {
     assert!(run.stdout.contains("kept") && run.stdout.contains("--delete-data"), "{run}");
     let kept = bed.inventory();
     let kinds: Vec<&str> = kept.lines.iter().filter_map(|line| line.split(' ').next()).collect();
-    assert!(kinds.iter().all(|kind| ["volume", "parameter"].contains(kind)), "{}", kept.text());
-    assert_eq!((kept.of_kind("volume").len(), kept.of_kind("parameter").len()), (3, 9));
+    assert!(kinds.iter().all(|kind| ["volume", "parameter", "bucket"].contains(kind)), "{}", kept.text());
+    assert_eq!(["volume", "parameter", "bucket"].map(|kind| kept.of_kind(kind).len()), [3, 9, 1]);
     let status = bed.kvctl_with("cluster status kvstore-dev --provider aws", Vec::new(), 0);
     status.exits(10);
-    assert!(status.stdout.starts_with("ABSENT") && status.stdout.contains("only its data remains (12"), "{status}");
-    // A second `down` changes nothing.
+    assert!(status.stdout.starts_with("ABSENT") && status.stdout.contains("only its data remains (13"), "{status}");
+    // A second `down` only takes the lock, to look for kvctl's own objects in the bucket.
+    let recorded = read_record(bed.client())["config"].take();
     let again = bed.kvctl_with(DOWN_KEEPING_DATA, Vec::new(), 0);
     again.exits(0);
-    assert_no_changes(&bed, &again);
+    assert!(bed.proxy.changing_actions().iter().all(|action| action == "PUT object"), "{again}");
+    assert_eq!((&bed.inventory(), &read_record(bed.client())["config"]), (&kept, &recorded));
     assert!(again.stdout.contains("nothing to delete"), "{again}");
     let run = bed.kvctl(UP);
     run.exits(0);

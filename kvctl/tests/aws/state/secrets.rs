@@ -170,8 +170,10 @@ fn secrets_in_parameter_store_are_fetched_and_change_only_after_they_have_moved(
     let before = bed.inventory();
     bed.kvctl("cluster status").exits(0);
     bed.kvctl(FETCH).exits(0);
-    let run = bed.kvctl("cluster up -f cluster.yaml");
-    assert!(run.exits(0).stdout.contains("No changes") && run.stderr.contains("are in Parameter Store"), "{run}");
+    // The first `up` records what 0.3.0 did not, and changes no resource.
+    let run = bed.kvctl(UP);
+    assert!(run.exits(0).stderr.contains("CHANGES  kvstore-dev: specification, scheduled jobs  "), "{run}");
+    assert!(run.stderr.contains("are in Parameter Store") && run.stderr.contains("of a1 were not checked"), "{run}");
     assert!(before.missing_in(&bed.inventory()).iter().all(|name| name.contains(".shared/")));
 
     // A repair and a change of the specification need no new secret. Another machine gets the new specification.
@@ -179,7 +181,9 @@ fn secrets_in_parameter_store_are_fetched_and_change_only_after_they_have_moved(
     write_spec(&bed, "tags: {Team: shop}\n");
     bed.kvctl(UP).exits(0);
     bed.kvctl("cluster share --fetch -f cluster.yaml --state-dir third").exits(0);
-    bed.kvctl("cluster plan --state-dir third").exits(0);
+    // These instances run no agent, so their jobs stay unknown.
+    let plan = bed.kvctl("cluster plan --state-dir third");
+    assert!(plan.exits(10).stdout.starts_with("CHANGES  kvstore-dev: scheduled jobs  "), "{plan}");
 
     for line in ["token rotate", "certs renew --yes"] {
         run_expecting_refusal(&bed, line, Vec::new(), 13, &["in Parameter Store", "kvctl cluster share"]);
