@@ -258,6 +258,11 @@ impl AwsTarget {
         read_network(&saved_spec_file(&self.dir))
     }
 
+    /// Like [`Self::saved_network`], but returns the desired network if none can be read, as for a new cluster.
+    pub(crate) fn saved_or_desired_network(&self) -> Network {
+        self.saved_network().unwrap_or_else(|_| self.network.clone())
+    }
+
     fn save_specification(&self) -> Result<(), CommandError> {
         let text = spec::render(&Specification::Aws(Box::new(self.settled_network())));
         let path = saved_spec_file(&self.dir);

@@ -355,8 +355,7 @@ fn transition_file(target: &AwsTarget) -> PathBuf {
 fn load_transition(target: &AwsTarget) -> Result<SavedTransition, CommandError> {
     let path = transition_file(target);
     let Some(bytes) = read_bounded(&path, MAX_FILE_BYTES)? else {
-        // A new cluster has no saved specification, so it starts from the desired one.
-        let last = target.saved_network().unwrap_or_else(|_| target.network.clone());
+        let last = target.saved_or_desired_network();
         return Ok(SavedTransition { origin: TransitionState::at_rest(&last), existing: last.existing().clone() });
     };
     serde_json::from_slice(&bytes).map_err(|error| {

@@ -112,7 +112,7 @@ pub(super) fn write_config(
     save_context::check_writable(session, &target.state_entry.label)?;
 
     // A new directory has no saved specification yet, so the profile comes from the command's own.
-    let local = target.saved_network().unwrap_or_else(|_| target.network.clone());
+    let local = target.saved_or_desired_network();
     let spec = NetworkSpec { profile: local.draft().profile.clone(), ..config.network.clone() };
     let network =
         Network::parse_with(spec, config.existing.clone()).map_err(|problems| invalid_spec_error(&problems))?;

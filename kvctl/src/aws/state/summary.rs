@@ -65,7 +65,7 @@ impl RemoteState {
         let dir = &self.target.dir;
         let Some(tokens) = secrets::list_tokens(dir).ok().filter(|_| self.has_current_secrets) else { return };
         // The command's own specification may yet be refused, and may lack a node whose certificate is due.
-        let network = self.target.saved_network().unwrap_or_else(|_| self.target.network.clone());
+        let network = self.target.saved_or_desired_network();
         let renewal_after = renewal::first_due_after(dir, &CertificatePlan::of_network(&network));
         let has_undelivered_credentials = Unfinished::load(dir).has_undelivered_credentials();
 
