@@ -11,6 +11,7 @@ import socket
 import ssl
 import subprocess
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -105,6 +106,7 @@ class Kvstore(Store):
         api, peer, gossip = free_ports(3)
         self.peer_ports = [peer, gossip]
         self.file = self.folder / "cluster.yaml"
+        self.backup_to_restore = None
         zones = "".join(f"- {{name: {name}, nodes: {nodes // 3}}}\n" for name in "abc")
         self.file.write_text(f"engine: {engine}\nports: {{api: {api}, peer: {peer}, gossip: {gossip}}}\nzones:\n{zones}")
 
@@ -113,7 +115,9 @@ class Kvstore(Store):
 
     def start(self):
         """Also brings back a node that was killed, and waits for its rebuild if it has lost its data."""
-        up = json.loads(output(*self.command("cluster", "up", "-f", self.file, "--timeout", "30m")))
+        restore = ["--restore-from", self.backup_to_restore] if self.backup_to_restore else []
+        self.backup_to_restore = None
+        up = json.loads(output(*self.command("cluster", "up", "-f", self.file, "--timeout", "30m", *restore)))
         self.pids = [node["pid"] for node in up["nodes"]]
         self.endpoints, self.ca_file, self.token_file = up["endpoints"], up["ca_file"], up["token_file"]
 
@@ -159,6 +163,7 @@ class Etcd(Packaged):
     """Its defaults, but for a quota that holds a million keys."""
 
     name = protocol = "etcd"
+    backup_to_restore = None
 
     def start(self):
         ports = free_ports(6)
@@ -166,6 +171,8 @@ class Etcd(Packaged):
         urls = [f"https://{HOST}:{port}" for port in ports]
         self.endpoints, peers = urls[:3], urls[3:]
         cluster = ",".join(f"n{node}={peer}" for node, peer in enumerate(peers))
+        if self.backup_to_restore:
+            self.unpack_snapshot(cluster, peers)
         for node, (client, peer) in enumerate(zip(self.endpoints, peers)):
             self.spawn(
                 "etcd",
@@ -175,6 +182,17 @@ class Etcd(Packaged):
                 "--peer-cert-file node.pem --peer-key-file node.key --peer-trusted-ca-file ca.pem "
                 "--logger zap --log-level error",
             )
+
+    def unpack_snapshot(self, cluster: str, peers: list[str]) -> None:
+        """Writes the data directories of all members at once."""
+
+        def unpack_member(node: int) -> None:
+            member = f"--name n{node} --initial-cluster {cluster} --initial-advertise-peer-urls {peers[node]}"
+            command = [PACKAGES / "usr/bin/etcdctl", "snapshot", "restore", self.backup_to_restore, *member.split()]
+            output(*command, cwd=self.folder, stderr=subprocess.DEVNULL)
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(unpack_member, range(len(peers))))
 
     def lock_command(self, node: int) -> list[str | Path]:
         where = ["--endpoints", self.endpoints[node], "--cacert", self.ca_file]

@@ -13,6 +13,7 @@ import random
 import ssl
 import statistics
 import subprocess
+import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -24,7 +25,7 @@ from typing import Any
 import kvstore
 from consul import Consul, proxy_of
 from loads import ROUNDS, running, start
-from stores import PACKAGES, PROGRAMS, ROOT, Etcd, Kvstore, output
+from stores import PACKAGES, PROGRAMS, ROOT, WORK, Etcd, Kvstore, output
 
 SEED = int(os.environ.get("KVSTORE_SEED", "0"))
 PREFIX = "task/"
@@ -150,9 +151,16 @@ class EtcdTools:
                     raise RuntimeError(f"etcd refuses {path}: {document}")
         return document
 
-    def load(self) -> Check:
-        """etcdctl has no import, so this sends transactions of puts, as many at once as kvctl does."""
-        puts = [{"request_put": {"key": encode(key), "value": encode(value)}} for key, value in self.data.items()]
+    def put(self, key: str, value: str) -> object:
+        return {"request_put": {"key": encode(key), "value": encode(value)}}
+
+    def create(self, key: str, value: str) -> object:
+        is_absent = {"key": encode(key), "target": "CREATE", "create_revision": 0}
+        return {"request_txn": {"compare": [is_absent], "success": [self.put(key, value)]}}
+
+    def load(self, write: Callable[[str, str], object]) -> Check:
+        """etcdctl has no import, so this sends transactions of writes, as many at once as kvctl does."""
+        puts = [write(key, value) for key, value in self.data.items()]
         size = min(BATCH_OPERATIONS, BATCH_BYTES // len(json.dumps(puts[0])))
         batches: list[object] = [{"success": puts[first : first + size]} for first in range(0, len(puts), size)]
         with ThreadPoolExecutor(CONCURRENT_BATCHES) as pool:
@@ -209,7 +217,7 @@ def etcd_tasks(cluster: Kvstore, peer: Etcd, data: Data) -> Iterator[Task]:
     yield (
         "`kv import`, beside batches from Python",
         lambda: ours.change(data, "kv", "import", ours.input_file),
-        etcd.load,
+        lambda: etcd.load(etcd.put),
     )
     yield from reading_tasks(ours, etcd, data)
     yield (
@@ -218,6 +226,8 @@ def etcd_tasks(cluster: Kvstore, peer: Etcd, data: Data) -> Iterator[Task]:
         lambda: run(ours.kvctl("backup", ours.backup_file), lambda _: ours.backup_file.exists()),
         lambda: run(etcd.etcdctl("snapshot", "save", etcd.backup_file), lambda _: etcd.is_snapshot(etcd.backup_file)),
     )
+    with recovery_task(ours.backup_file, etcd.backup_file, data) as task:
+        yield task
     yield (
         "`kv delete --prefix`",
         lambda: ours.change({}, "kv", "delete", "--prefix", PREFIX),
@@ -229,8 +239,38 @@ def etcd_tasks(cluster: Kvstore, peer: Etcd, data: Data) -> Iterator[Task]:
 def overwriting_task(cluster: Kvstore, peer: Etcd, data: Data) -> Task:
     """Unlike a plain import, this one has no condition, and so does the same work as etcd's puts."""
     ours, etcd = KvstoreTools(cluster, data), EtcdTools(peer, data)
-    words: list[str | Path] = ["kv", "import", "--overwrite", ours.input_file]
-    return "`kv import --overwrite`, beside batches from Python", lambda: ours.change(data, *words), etcd.load
+    return (
+        "`kv import --overwrite`, beside batches from Python",
+        lambda: ours.change(data, "kv", "import", "--overwrite", ours.input_file),
+        lambda: etcd.load(etcd.put),
+    )
+
+
+def creating_task(cluster: Kvstore, peer: Etcd, data: Data) -> Task:
+    """Both stores write each key only if it is absent."""
+    ours, etcd = KvstoreTools(cluster, data), EtcdTools(peer, data)
+    return (
+        "`kv import`, beside transactions that create each key",
+        lambda: ours.change(data, "kv", "import", ours.input_file),
+        lambda: etcd.load(etcd.create),
+    )
+
+
+@contextlib.contextmanager
+def recovery_task(cluster_backup: Path, peer_backup: Path, data: Data) -> Iterator[Task]:
+    """The time from a backup until a new cluster has acknowledged its first write."""
+    with tempfile.TemporaryDirectory(dir=WORK) as folder, contextlib.ExitStack() as stack:
+        cluster, peer = Kvstore(Path(folder), "sled"), Etcd(Path(folder))
+        ours, etcd = KvstoreTools(cluster, data), EtcdTools(peer, data)
+
+        def recover(tools: KvstoreTools | EtcdTools, backup: Path) -> Check:
+            tools.store.backup_to_restore = backup
+            stack.callback(tools.store.stop)
+            start(tools.store)
+            return lambda: tools.has(data)
+
+        name = "from a backup to three serving nodes"
+        yield name, lambda: recover(ours, cluster_backup), lambda: recover(etcd, peer_backup)
 
 
 def consul_tasks(cluster: Kvstore, data: Data) -> Iterator[Task]:
@@ -272,8 +312,9 @@ def time_task(name: str, work: Callable[[], Check]) -> float:
 
 
 def all_tasks(data: Data) -> Iterator[Task]:
-    with running("sled", "etcd") as (cluster, peer):
-        yield overwriting_task(cluster, peer, data)
+    for importing_task in (overwriting_task, creating_task):
+        with running("sled", "etcd") as (cluster, peer):
+            yield importing_task(cluster, peer, data)
     with running("sled", "etcd") as (cluster, peer):
         yield from etcd_tasks(cluster, peer, data)
     if sum(map(len, data.values())) <= MAX_CONSUL_BYTES:
