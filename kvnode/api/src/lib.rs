@@ -25,6 +25,8 @@ pub mod media;
 #[doc(hidden)]
 pub mod put;
 #[doc(hidden)]
+pub mod record_line;
+#[doc(hidden)]
 pub mod terraform;
 pub mod times;
 pub mod tokens;

@@ -18,5 +18,6 @@ pub mod record;
 pub mod register;
 pub mod ring;
 pub mod stamp;
+pub mod summary;
 pub mod throttle;
 pub mod watch;

@@ -54,12 +54,17 @@ pub(super) async fn json_with_items<T: Serialize>(
     encoded_json(StatusCode::OK, body.text)
 }
 
-fn encoded_json(status: StatusCode, mut body: Vec<u8>) -> HttpResponse {
+fn encoded_json(status: StatusCode, body: Vec<u8>) -> HttpResponse {
+    with_encoded_items(status, "application/json", body)
+}
+
+/// Like [`with_content_type`], for a body that may have much spare capacity.
+pub(super) fn with_encoded_items(status: StatusCode, content_type: &'static str, mut body: Vec<u8>) -> HttpResponse {
     // The memory budget counts only the length, and a slow client may hold the body for a long time.
     if body.len() > MAX_SMALL_VALUE_BYTES {
         body.shrink_to_fit();
     }
-    with_content_type(status, "application/json", body)
+    with_content_type(status, content_type, body)
 }
 
 /// A response of this content type that must not be cached.

@@ -53,6 +53,9 @@ impl Groups {
         adoption::load(&groups.ring)?;
         metrics::register(&groups.status, &groups.parts.metrics);
         groups.spawn_loops();
+        if groups.parts.storage.is_indexed_at_start() {
+            groups.replica.scans.start_index_build();
+        }
         Ok(groups)
     }
 

@@ -12,6 +12,7 @@ mod admin;
 mod coordinator;
 mod gc;
 mod groups;
+pub(crate) mod internal_keys;
 mod lease;
 mod membership;
 #[expect(clippy::module_inception, reason = "the handle of a node is a node")]

@@ -72,6 +72,8 @@ pub(crate) enum BatchItem {
     Get(Key),
     /// Writes a key without a condition, or deletes it if there is no value.
     Write(Key, Option<PutValue>),
+    /// Creates a key of a backup without a vote. It is handed back if the ring is open or the key has another record.
+    Restore(Key, Value),
 }
 
 /// The result of a [`BatchItem`].
@@ -162,6 +164,8 @@ pub(crate) struct ListQuery {
     pub limit: usize,
     /// Whether to return values as well as keys.
     pub with_values: bool,
+    /// Whether the caller only needs the number of keys, so that the node may count them instead of listing them.
+    pub may_count: bool,
     /// How many replicas of each partition are read.
     pub consistency: Consistency,
     pub deadline: Instant,
@@ -176,6 +180,8 @@ pub(crate) struct ListResult {
     pub next: Option<bytes::Bytes>,
     /// The epoch under which the listing ran.
     pub epoch: EpochNumber,
+    /// If the node has counted, the number of the page's keys that are not among `items`.
+    pub counted: Option<u64>,
 }
 
 /// A member's liveness as seen from this node.

@@ -54,7 +54,10 @@ impl PeerService for Node {
                 self.groups.coordinator.unsettled_puts.remove(&stamps);
                 respond(PeerReply::Noted);
             }
-            PeerRequest::Scan(request) => self.scan(from.id, ScanKind::Records, request, deadline, respond),
+            PeerRequest::Scan(request) => {
+                let kind = ScanKind::of_scan(&request, replica.ring().as_deref());
+                self.scan(from.id, kind, request, deadline, respond);
+            }
             PeerRequest::ScanVotes(request) => self.scan(from.id, ScanKind::Votes, request, deadline, respond),
             PeerRequest::Changes { since, wait_millis } => self.handle_feed_poll(since, wait_millis, None, respond),
             PeerRequest::ConfirmedChanges { since, wait_millis, filter } => {

@@ -34,6 +34,7 @@ use protocol::quorum::Consistency;
 use protocol::record::Record;
 use protocol::register;
 use protocol::stamp::Stamp;
+use protocol::summary::RangeSummary;
 use protocol::watch::confirmation::ConfirmedPage;
 use protocol::watch::feed::{FeedPage, FeedStart};
 use protocol::watch::filter::KeyFilter;
@@ -165,6 +166,10 @@ impl ScanRequest {
     pub(crate) const MARK_CORRUPT: u32 = 1 << 31;
     /// A bit of `limit`: the replica may leave out tombstones and expired values.
     pub(crate) const LIVE_ONLY: u32 = 1 << 30;
+    /// A bit of `limit`: the replica may reply with a summary of its live keys instead. A node of 0.9.0 ignores it.
+    pub(crate) const SUMMARY: u32 = 1 << 29;
+    /// The number of keys that a summary covers for each item of the limit.
+    pub(crate) const SUMMARY_UNIT: usize = 1024;
     /// The unit of the byte limit in bits 16 to 27 of `limit`. A byte limit of 0 leaves the choice to the replica.
     const BYTES_UNIT: usize = 1024;
 
@@ -216,6 +221,8 @@ pub enum PeerReply {
         /// True if the range holds more after the last item.
         more: bool,
     },
+    /// To a `Scan` with [`ScanRequest::SUMMARY`].
+    Summary(RangeSummary),
     /// A page of the change feed, in reply to `Changes`.
     Changes(FeedPage),
     /// A page of the change feed and its confirmations, in reply to `ConfirmedChanges`.

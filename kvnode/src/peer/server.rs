@@ -422,6 +422,7 @@ fn may_be_large(reply: &PeerReply) -> bool {
         | PeerReply::Pace(_)
         | PeerReply::Refused(_) => false,
         PeerReply::Scanned { .. }
+        | PeerReply::Summary(_)
         | PeerReply::Changes(_)
         | PeerReply::ConfirmedChanges(..)
         | PeerReply::Digests(_)

@@ -178,6 +178,10 @@ pub enum Safeguard {
     FirstHorizon,
     /// A process counts as a live duplicate only if it answers a ping.
     LivenessChallenges,
+    /// A key that is restored without a vote gets a stamp below those of all clients.
+    RestoredBelowClients,
+    /// A count lists the partitions whose replicas have different summaries.
+    SummariesCompared,
 }
 
 impl Safeguard {

@@ -45,6 +45,7 @@ pub(crate) use handle::{KeyChange, Sweep, SweptPage};
 pub(crate) use integrity::quarantine::QuarantinedStore;
 pub(crate) use integrity::scrub::ScrubReport;
 pub(crate) use read::index::IndexBuild;
+pub(crate) use read::index::live_keys::VisitedKeys;
 pub use read::scan::{PageOptions, ScanPage};
 pub use statistics::Statistics;
 

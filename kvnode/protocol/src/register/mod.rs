@@ -18,6 +18,7 @@ pub mod get;
 pub mod history;
 pub mod put;
 pub mod replicas;
+pub mod restored;
 pub mod result_cache;
 pub mod retries;
 #[cfg(test)]

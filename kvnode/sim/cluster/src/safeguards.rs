@@ -7,7 +7,7 @@ use kvsim_daemon::Safeguard;
 use crate::plan::Plan;
 use crate::run::{self, RuleViolation, TraceDetail};
 
-const ALL_SAFEGUARDS: [Safeguard; 86] = [
+const ALL_SAFEGUARDS: [Safeguard; 88] = [
     Safeguard::FencedHints,
     Safeguard::EmptiedOnReturn,
     Safeguard::CopyPastCorrupt,
@@ -94,6 +94,8 @@ const ALL_SAFEGUARDS: [Safeguard; 86] = [
     Safeguard::OffersSentAtOnce,
     Safeguard::FirstHorizon,
     Safeguard::LivenessChallenges,
+    Safeguard::RestoredBelowClients,
+    Safeguard::SummariesCompared,
 ];
 
 pub(crate) fn parse(name: &str) -> Result<Safeguard, String> {

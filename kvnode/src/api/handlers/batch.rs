@@ -2,12 +2,13 @@
 //!
 //! The operations run under one deadline, and the batch counts as one operation in flight. Gets, puts and deletes run
 //! all at once, so that they share their messages to the replicas. Renewals, and operations that the node hands back,
-//! follow a few at a time. `order` makes a key's later operations wait. Each operation has its own status; the batch
-//! fails as a whole only if its body is invalid.
+//! follow a few at a time. `order` makes a key's later operations wait, and `restored` spares the creates of a restore
+//! their votes. Each operation has its own status; the batch fails as a whole only if its body is invalid.
 
 mod idempotency;
 mod order;
 mod renew;
+mod restored;
 
 use std::num::NonZeroU32;
 
@@ -21,6 +22,7 @@ use kvnode_api::value_text;
 
 use self::idempotency::BatchRetries;
 use self::order::PlacedOperation;
+use self::restored::Creates;
 use super::query::{self, DataQuery};
 use super::state::Api;
 use super::{audit, conditional, kv, media, outcome, scope};
@@ -103,7 +105,8 @@ pub(super) async fn batch<S: NodeService>(
         .map_err(overload_error)?;
 
     let options = kv::operation_options(&query, now);
-    let results = run_in_rounds(api, request.operations, retries, options, &mut ticket).await;
+    let creates = Creates::of(api, parts, options);
+    let results = run_in_rounds(api, request.operations, retries, creates, options, &mut ticket).await;
 
     if let Some(audited_deletes) = audited_deletes {
         audit::describe_deletes(parts, &audited_deletes, &results);
@@ -149,6 +152,7 @@ async fn run_in_rounds<S: NodeService>(
     api: &Api<S>,
     operations: Vec<BatchOperation>,
     retries: BatchRetries,
+    creates: Creates,
     options: OperationOptions,
     ticket: &mut AdmissionTicket,
 ) -> Vec<BatchResult> {
@@ -162,7 +166,7 @@ async fn run_in_rounds<S: NodeService>(
             results[index] = Some(skipped_result(api, operation, retries));
         }
 
-        let stages = run_small_operations(api, round, retries, options, ticket).await;
+        let stages = run_small_operations(api, round, retries, creates, options, ticket).await;
         let mut finished = stream::iter(stages)
             .map(|(index, stage)| match stage {
                 OperationStage::Done(result) => future::Either::Left(std::future::ready((index, result))),
@@ -184,6 +188,7 @@ async fn run_small_operations<S: NodeService>(
     api: &Api<S>,
     operations: Vec<PlacedOperation>,
     retries: BatchRetries,
+    creates: Creates,
     options: OperationOptions,
     ticket: &mut AdmissionTicket,
 ) -> Vec<(usize, OperationStage)> {
@@ -209,7 +214,10 @@ async fn run_small_operations<S: NodeService>(
     let mut conditional = Vec::new();
     let mut stages = Vec::new();
     for PlacedOperation { index, operation, .. } in operations {
-        if is_conditional(&operation, retries) {
+        if let Some(item) = creates.to_restored_item(api, &operation, ticket) {
+            items.push(item);
+            plain.push((index, operation));
+        } else if is_conditional(&operation, retries) {
             conditional.push(async move {
                 (index, OperationStage::Done(Box::pin(run_operation(api, operation, index, retries, options)).await))
             });

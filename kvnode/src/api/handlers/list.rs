@@ -2,9 +2,10 @@
 //!
 //! A listing is not a snapshot: keys written between pages may or may not appear. A page ends early when its values
 //! exceed a size limit, so it can be shorter than `limit` and still have a `next`. With `form=records` a page includes
-//! everything stored with each key, for backup tools. `shape` reads the parameters `delimiter` and `count`, and `walk`
-//! serves them from several pages.
+//! everything stored with each key, for backup tools, and `lines` writes it in the format of a backup. `shape` reads
+//! the parameters `delimiter` and `count`, and `walk` serves them from several pages.
 
+mod lines;
 mod shape;
 mod walk;
 
@@ -47,6 +48,8 @@ const RESERVED_BYTES_PER_KEY: usize = 16 * Key::MAX_BYTES;
 const RESERVED_BYTES_PER_VALUE_BYTE: usize = 4;
 /// The work of reading one key, in bytes: about its size in a response.
 const WORK_PER_KEY: usize = 64;
+/// The work of a key that the replicas have only counted.
+const WORK_PER_COUNTED_KEY: usize = 4;
 
 /// GET of a page of keys.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/kv", operation_id = "listKeys", tag = "data", params(super::openapi::ListKeys, super::openapi::PlusSign), responses(
@@ -70,12 +73,13 @@ pub(super) async fn list<S: NodeService>(
         end: Bytes::copy_from_slice(&requested.end),
         limit: if shape == ListingShape::Count { MAX_LIST_KEYS } else { requested.limit },
         with_values,
+        may_count: false,
         consistency: requested.consistency,
         deadline: started + requested.timeout,
     };
     let is_range_empty = requested.is_empty();
     if is_range_empty {
-        let empty = encode_listing(&shape, WalkResult::default(), fields).await;
+        let empty = encode_listing(parts, &shape, WalkResult::default(), fields).await;
         return Ok(with_cluster_id(api, empty));
     }
 
@@ -91,8 +95,9 @@ pub(super) async fn list<S: NodeService>(
     let read_bytes = AtomicUsize::new(0);
     let read_visible_page = |query| {
         api.node.list(query).map_ok(|mut page| {
-            let bytes = page.items.iter().map(|(_, record)| WORK_PER_KEY + record.value_bytes()).sum();
-            read_bytes.fetch_add(bytes, Ordering::Relaxed);
+            let bytes: usize = page.items.iter().map(|(_, record)| WORK_PER_KEY + record.value_bytes()).sum();
+            let counted_keys = usize::try_from(page.counted.unwrap_or(0)).unwrap_or_default();
+            read_bytes.fetch_add(bytes + WORK_PER_COUNTED_KEY * counted_keys, Ordering::Relaxed);
             page.items.retain(|(key, record)| visibility.lists(key.as_bytes(), record.version().expires_at.is_some()));
             page
         })
@@ -107,7 +112,7 @@ pub(super) async fn list<S: NodeService>(
     let found = found.map_err(|failed| outcome::record_failure(api, Operation::List, &failed))?;
 
     let epoch = HeaderValue::from(found.epoch);
-    let mut response = with_cluster_id(api, encode_listing(&shape, found, fields).await);
+    let mut response = with_cluster_id(api, encode_listing(parts, &shape, found, fields).await);
     response.headers_mut().insert(KV_EPOCH, epoch);
     Ok(response)
 }
@@ -141,7 +146,7 @@ pub(super) struct Listing {
 }
 
 /// Builds the response from as many found items as fit.
-async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFields) -> HttpResponse {
+async fn encode_listing(parts: &Parts, shape: &ListingShape, found: WalkResult, fields: ItemFields) -> HttpResponse {
     let WalkResult { mut items, mut prefixes, count, next, .. } = found;
     let first_omitted = fit_page(&mut items, fields);
     if let Some(first_omitted) = &first_omitted {
@@ -157,10 +162,15 @@ async fn encode_listing(shape: &ListingShape, found: WalkResult, fields: ItemFie
         ListingShape::Delimited(_) => listing.prefixes = Some(prefixes.into_iter().map(encode_prefix).collect()),
     }
 
-    // The items are encoded one by one into the place of the empty `listing.items`.
     let estimated_bytes = items.iter().map(|(key, record)| estimate_item_bytes(key, fields.value_bytes(record))).sum();
-    let items = items.into_iter().filter_map(move |(key, record)| build_item(&key, record, fields));
-    let mut response = json_with_items(&listing, items, estimated_bytes).await;
+    let has_only_records = *shape == ListingShape::Keys && fields.details && fields.values;
+    let mut response = if has_only_records && lines::are_accepted(parts) {
+        lines::encode(items, estimated_bytes).await
+    } else {
+        // The items are encoded one by one into the place of the empty `listing.items`.
+        let items = items.into_iter().filter_map(move |(key, record)| build_item(&key, record, fields));
+        json_with_items(&listing, items, estimated_bytes).await
+    };
     response.headers_mut().extend(listing.next.map(|cursor| (KV_NEXT, header_value(cursor))));
     response
 }

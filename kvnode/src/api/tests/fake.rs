@@ -226,7 +226,7 @@ impl NodeService for FakeNode {
         let mut items: Vec<_> = state.keys.iter().filter(|(key, _)| inside(key)).filter_map(live).collect();
         let next = items.get(query.limit).map(|(key, _)| key.to_bytes());
         items.truncate(query.limit);
-        Ok(ListResult { items, next, epoch: EpochNumber(7) })
+        Ok(ListResult { items, next, epoch: EpochNumber(7), counted: None })
     }
 
     async fn watch(&self, query: WatchQuery, _account: Arc<TokenAccount>) -> Result<NoticeStream, WatchError> {

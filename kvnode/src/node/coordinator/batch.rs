@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use protocol::id::EpochNumber;
+use protocol::register::restored;
 use tokio::sync::oneshot::{self, Receiver};
 
 use super::failure::Applied;
@@ -76,7 +77,7 @@ fn start_item(
     is_hedge_counted: &Arc<AtomicBool>,
     outbox: &mut Outbox,
 ) -> Option<PendingItem> {
-    let (BatchItem::Get(key) | BatchItem::Write(key, _)) = &item;
+    let (BatchItem::Get(key) | BatchItem::Write(key, _) | BatchItem::Restore(key, _)) = &item;
     let route = coordinator.route(key).ok()?;
     if !forward::can_coordinate(coordinator, &route) {
         return None;
@@ -85,21 +86,27 @@ fn start_item(
     let coordinator = Arc::clone(coordinator);
     // All items share this flag, so that the metrics count at most one hedge for the batch.
     let batch = Some(Arc::clone(is_hedge_counted));
-    match item {
+    let (key, input) = match item {
         BatchItem::Get(key) => {
             let epoch = route.epoch_number();
             let target = OperationContext { coordinator, route, key, options, started_at, batch };
-            Some(PendingItem::Get(epoch, request::start_read(target, MessageSharing::Always, outbox)))
+            return Some(PendingItem::Get(epoch, request::start_read(target, MessageSharing::Always, outbox)));
         }
         BatchItem::Write(key, value) => {
-            let intent = value.map(|value| write::to_stored_value(&coordinator, value)).transpose().ok()?;
-            let (result_tx, result_rx) = oneshot::channel();
-            let shutdown_failure = failure::timed_out(&route, Applied::Maybe);
-            let target = OperationContext { coordinator, route, key, options, started_at, batch };
-            write::start(target, WriteInput::New(intent), move |result| drop(result_tx.send(result)), outbox);
-            Some(PendingItem::Write(shutdown_failure, result_rx))
+            let content = value.map(|value| write::to_stored_value(&coordinator, value)).transpose().ok()?;
+            (key, WriteInput::New(content))
         }
-    }
+        BatchItem::Restore(key, value) => {
+            let stamp = restored::stamp_of(&route.epoch, &key, &value)?;
+            (key, WriteInput::Restored(stamp, value))
+        }
+    };
+
+    let (result_tx, result_rx) = oneshot::channel();
+    let shutdown_failure = failure::timed_out(&route, Applied::Maybe);
+    let target = OperationContext { coordinator, route, key, options, started_at, batch };
+    write::start(target, input, move |result| drop(result_tx.send(result)), outbox);
+    Some(PendingItem::Write(shutdown_failure, result_rx))
 }
 
 /// Waits for an item's outcome. Returns `None` if the caller must run the item as a single operation instead, for

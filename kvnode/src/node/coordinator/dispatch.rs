@@ -16,7 +16,7 @@ use protocol::register::ReplicaRefusal;
 use super::flight::OperationContext;
 use super::route::KeyRoute;
 use super::state::Coordinator;
-use super::{client_results, expired, forward, listing, request, write};
+use super::{client_results, count, expired, forward, listing, request, write};
 use crate::node::operation::{
     FailedOperation, ListQuery, ListResult, OperationOptions, PutValue, ReadResult, WriteReceipt,
 };
@@ -55,10 +55,16 @@ pub(in crate::node) async fn list(
     coordinator: &Arc<Coordinator>,
     query: ListQuery,
 ) -> Result<ListResult, FailedOperation> {
+    if query.may_count
+        && let Some(page) = Box::pin(count::count_page(coordinator, &query)).await
+    {
+        return Ok(page);
+    }
+
     let began = clock::monotonic_now();
     let options = OperationOptions { consistency: query.consistency, deadline: query.deadline };
     loop {
-        let result = listing::list(coordinator, query.clone()).await;
+        let result = listing::list(coordinator, query.clone(), None).await;
         if !should_retry(coordinator, &result, began, options) {
             return result;
         }
@@ -226,6 +232,7 @@ pub(in crate::node) fn handle_forwarded(
 
 #[cfg(test)]
 mod tests {
+    use futures_util::StreamExt as _;
     use protocol::quorum::Consistency;
 
     use super::*;
@@ -255,12 +262,49 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn count_covers_a_range_in_several_summaries_and_lists_only_internal_keys() {
+        const KEYS: u64 = 5000;
+        let node = start_alone().await;
+        node.replica.install(protocol::ring::samples::epoch(1, vec![protocol::ring::samples::node(1, "a")]));
+        let consistency = Consistency::Quorum;
+        let deadline = clock::monotonic_now() + Duration::from_secs(120);
+        let names = (0..KEYS).map(|number| format!("{number:04}")).chain(["2500.~queue".to_owned()]);
+        let puts = names.map(|name| {
+            let value = PutValue { bytes: "v".into(), content_type: None, ttl: None };
+            let key = Key::parse(name.into_bytes()).expect("a key");
+            put(&node.coordinator, key, Some(value), OperationOptions { consistency, deadline })
+        });
+        futures_util::stream::iter(puts).for_each_concurrent(100, async |put| drop(put.await.expect("stored"))).await;
+
+        let mut pages = Vec::new();
+        let mut next = Some(bytes::Bytes::new());
+        while let Some(start) = next {
+            let query = ListQuery {
+                start,
+                end: "".into(),
+                limit: 16,
+                with_values: false,
+                may_count: true,
+                consistency,
+                deadline,
+            };
+            let page = list(&node.coordinator, query).await.expect("counted");
+            pages.push((page.counted, page.items.len()));
+            next = page.next;
+        }
+        assert_eq!(pages, [(Some(2048), 0), (Some(2047), 1), (Some(KEYS - 4095), 0)]);
+    }
+
+    #[tokio::test]
     async fn listing_honors_consistency_and_retries_after_epoch_change() {
         let (node, [first, _]) = (start_alone().await, rings());
         adoption::adopt(&node.ring, first).await.expect("adopted");
         let listed = |consistency| {
             let (start, end, deadline) = ("".into(), "".into(), clock::monotonic_now() + Duration::from_secs(60));
-            list(&node.coordinator, ListQuery { start, end, limit: 10, with_values: false, consistency, deadline })
+            list(
+                &node.coordinator,
+                ListQuery { start, end, limit: 10, with_values: false, may_count: false, consistency, deadline },
+            )
         };
         assert!(listed(Consistency::One).await.is_ok());
         let failed = listed(Consistency::Quorum).await.expect_err("no peer answers");

@@ -1,8 +1,8 @@
 //! Lists keys in order across all partitions: reads each partition from enough of its replicas and merges the pages.
 //!
 //! A listing is neither a snapshot nor linearizable: each item is the newest version that those replicas had when its
-//! page was read. Deleted and expired keys are skipped. If a node fails or stalls during a page, other replicas are
-//! asked too. `dispatch` retries a listing like any other operation.
+//! page was read. Deleted and expired keys are skipped. If a node fails or stalls during a page, `scan_round` asks
+//! other replicas too. `dispatch` retries a listing like any other operation.
 //!
 //! Replicas are asked to leave dead records out, so that the cost follows the result. A live value that one of them did
 //! not list is in doubt: that replica may have missed the write, or may hold a newer tombstone. The next round starts
@@ -12,31 +12,24 @@
 //! starts at that key, and all replicas send values in the remaining rounds.
 
 use std::cmp::Ordering;
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use protocol::id::{NodeId, PartitionId};
 use protocol::key::Key;
-use protocol::quorum::Consistency;
 use protocol::record::{Content, Record};
-use protocol::register::replicas::{QuorumFailure, QuorumFailureKind};
-use protocol::ring::epoch::{RingEpoch, RingNode};
+use protocol::ring::epoch::RingEpoch;
 
-use super::failure::{Applied, timed_out};
 pub(in crate::node) use super::scan_plan::ScanPlan;
 use super::state::Coordinator;
-use super::{request, scan_plan};
+use super::{scan_plan, scan_round};
 use crate::node::membership::clocks;
 use crate::node::operation::{FailedOperation, ListQuery, ListResult, OperationOptions};
 use crate::node::replica::local::successor_key;
-use crate::node::replica::pages;
 use crate::node::replica::scans::ScanKind;
-use crate::peer::{PeerReply, PeerRequest, ScanRequest, TrafficClass};
+use crate::peer::{PeerReply, ScanRequest};
 use crate::runtime::clock;
 
 /// Maximum number of rounds per page. After that a short page is returned with a cursor.
@@ -50,15 +43,16 @@ const ROUND_BYTES: usize = 6 << 20;
 const MIN_UNCOPIED_BYTES: usize = ROUND_BYTES / 3;
 /// Maximum value bytes per page, equal to the API's limit. After that a short page is returned with a cursor.
 const MAX_VALUE_BYTES: usize = 8 << 20;
-/// How long a scan may take before other replicas are asked too. The delay doubles with each hedge of a round, so that
-/// scans which are slow on all nodes add little load.
-const HEDGE_AFTER: Duration = Duration::from_millis(60);
-const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 /// Makes one attempt to read a page of live keys, in rounds of scans. The page may be short although more keys follow,
-/// if it runs out of bytes, rounds or time.
-pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Result<ListResult, FailedOperation> {
+/// if it runs out of bytes, rounds or time. `only` limits the listing to some partitions, in ascending order.
+pub(super) async fn list(
+    coordinator: &Arc<Coordinator>,
+    query: ListQuery,
+    only: Option<&[PartitionId]>,
+) -> Result<ListResult, FailedOperation> {
     let ring = coordinator.replica.ring().ok_or(FailedOperation::NO_RING)?;
+    let page_of = |items, next| ListResult { items, next, epoch: ring.number(), counted: None };
 
     let mut items = Vec::new();
     let mut value_bytes = 0;
@@ -71,7 +65,7 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
     let options = OperationOptions { consistency: query.consistency, deadline: query.deadline };
 
     for _ in 0..MAX_ROUNDS {
-        let request = |partitions, nodes| round_query.scan_of(&query, &ring, partitions, nodes);
+        let request = |partitions, nodes| round_query.scan_of(&query, &ring, (partitions, only), nodes);
         let exclude_none = HashSet::new;
         let (plan, round) = read_round(coordinator, &ring, options, value_senders, exclude_none, request).await?;
 
@@ -86,7 +80,7 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             let is_live = record.version().is_live(now);
             let exceeds_byte_limit = value_bytes > 0 && value_bytes + bytes > MAX_VALUE_BYTES;
             if items.len() == query.limit || exceeds_byte_limit {
-                return Ok(ListResult { items, next: Some(key.to_bytes()), epoch: ring.number() });
+                return Ok(page_of(items, Some(key.to_bytes())));
             }
 
             // The next round reads a live key again if a replica may hold a newer tombstone, or if no replica sent its
@@ -107,7 +101,7 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
             }
         }
 
-        let Some(start) = next_start else { return Ok(ListResult { items, next: None, epoch: ring.number() }) };
+        let Some(start) = next_start else { return Ok(page_of(items, None)) };
         // Items keep their whole network frames in memory, so those of a round with few results are copied out.
         if value_bytes - bytes_before_round < MIN_UNCOPIED_BYTES {
             items[items_before_round..].iter_mut().for_each(detach_from_frame);
@@ -131,7 +125,7 @@ pub(super) async fn list(coordinator: &Arc<Coordinator>, query: ListQuery) -> Re
         }
     }
 
-    Ok(ListResult { items, next: Some(round_query.start), epoch: ring.number() })
+    Ok(page_of(items, Some(round_query.start)))
 }
 
 /// Copies an item that outlives its round, because decoded keys and values keep their whole frame in memory.
@@ -155,11 +149,16 @@ impl RoundQuery {
         &self,
         query: &ListQuery,
         ring: &RingEpoch,
-        partitions: Vec<PartitionId>,
+        (mut partitions, only): (Vec<PartitionId>, Option<&[PartitionId]>),
         node_count: usize,
     ) -> ScanRequest {
+        if let Some(only) = only {
+            partitions.retain(|partition| only.binary_search(partition).is_ok());
+        }
+
         // Keys are spread evenly, so a normal round asks each node only for its expected share of the page.
-        let share = scan_plan::share_of_page(self.limit, partitions.len(), ring.partitioner().count().into());
+        let listed_partitions = only.map_or(ring.partitioner().count().into(), <[_]>::len);
+        let share = scan_plan::share_of_page(self.limit, partitions.len(), listed_partitions);
         let max_items = if self.is_live_only { share } else { self.limit };
 
         // On the wire, `limit` packs the item limit, the byte limit and the flags.
@@ -219,16 +218,6 @@ pub(in crate::node) fn is_missing_on_some_replica(
     holders < asked_nodes
 }
 
-/// Identifies a scan within a round by its node and partitions.
-type ScanId = (NodeId, Vec<PartitionId>);
-
-/// The page of each scan. It is `None` while the scan runs, and after it has failed.
-type PagesByScan = BTreeMap<ScanId, Option<ReplicaPage>>;
-
-fn has_all_pages(plan: &ScanPlan, pages: &PagesByScan) -> bool {
-    plan.iter().all(|(node, partitions)| pages.get(&(*node, partitions.clone())).is_some_and(Option::is_some))
-}
-
 /// Returns the nodes of the plan that are asked only for versions.
 fn nodes_without_values(values: ValueSenders, plan: &ScanPlan, ring: &RingEpoch, this_node: NodeId) -> Vec<NodeId> {
     match values {
@@ -238,150 +227,25 @@ fn nodes_without_values(values: ValueSenders, plan: &ScanPlan, ring: &RingEpoch,
 }
 
 /// Reads one merged page from nodes that are not `excluded`. `request` builds a scan from its partitions and the number
-/// of nodes in its plan. Each failure or stall adds a plan without that node, and the first complete plan wins.
+/// of nodes in its plan.
 pub(in crate::node) async fn read_round(
     coordinator: &Arc<Coordinator>,
     ring: &Arc<RingEpoch>,
-    OperationOptions { consistency, deadline }: OperationOptions,
+    options: OperationOptions,
     values: ValueSenders,
     excluded: impl Fn() -> HashSet<NodeId>,
     request: impl Fn(Vec<PartitionId>, usize) -> ScanRequest,
 ) -> Result<(ScanPlan, MergedPage), FailedOperation> {
-    let mut round = ScanRound { hedge_delay: HEDGE_AFTER, ..ScanRound::default() };
-    let mut scans = FuturesUnordered::new();
-
-    loop {
-        let plan = round.next_plan(|failed_or_stalled| {
-            let skipped_nodes = failed_or_stalled | &excluded();
-            plan_scans(coordinator, ring, consistency, &skipped_nodes)
-        })?;
-        let version_only_nodes = nodes_without_values(values, &plan, ring, coordinator.id);
-
-        for (node, partitions) in plan.clone() {
-            // A scan that an earlier plan started is not repeated. Its page is `None` until the node replies.
-            if let Entry::Vacant(entry) = round.pages.entry((node, partitions.clone())) {
-                entry.insert(None);
-                let request = request(partitions.clone(), plan.len());
-                let versions_only = version_only_nodes.contains(&node);
-                scans.push(async move {
-                    let page = scan_node(coordinator, node, request, versions_only, deadline).await;
-                    (page, (node, partitions))
-                });
-            }
+    let scans_of = |plan: &ScanPlan| {
+        let version_only_nodes = nodes_without_values(values, plan, ring, coordinator.id);
+        let (request, node_count) = (&request, plan.len());
+        move |node, partitions| {
+            let versions_only = version_only_nodes.contains(&node);
+            read_replica_page(coordinator, node, request(partitions, node_count), versions_only, options.deadline)
         }
-        round.plans.push(plan);
-
-        if let Some(complete_plan) = round.collect_pages(&mut scans, deadline).await {
-            round.mark_bypassed_nodes_slow(coordinator, &complete_plan);
-            let page = round.take_merged_page(&complete_plan);
-            return Ok((complete_plan, page));
-        }
-        if clock::monotonic_now() >= deadline {
-            // The failure must name a partition, but a timeout concerns none in particular.
-            return Err(timed_out(&coordinator.route_partition(Arc::clone(ring), PartitionId(0)), Applied::No));
-        }
-    }
-}
-
-/// The competing plans of one [`read_round`], and the results of their scans.
-#[derive(Default)]
-struct ScanRound {
-    plans: Vec<ScanPlan>,
-    pages: PagesByScan,
-    failed: HashSet<NodeId>,
-    stalled: HashSet<NodeId>,
-    /// Whether the latest plan had to include stalled nodes.
-    needs_stalled_nodes: bool,
-    hedge_delay: Duration,
-}
-
-impl ScanRound {
-    /// Avoids stalled nodes if the others still form quorums. Otherwise it avoids only failed ones.
-    fn next_plan(
-        &mut self,
-        plan_without: impl Fn(&HashSet<NodeId>) -> Result<ScanPlan, FailedOperation>,
-    ) -> Result<ScanPlan, FailedOperation> {
-        let plan_without_stalled = plan_without(&(&self.failed | &self.stalled));
-        self.needs_stalled_nodes = plan_without_stalled.is_err();
-        plan_without_stalled.or_else(|_| plan_without(&self.failed))
-    }
-
-    /// Returns the first plan to get all its pages, or `None` if a failure or a stall calls for another plan.
-    async fn collect_pages(
-        &mut self,
-        scans: &mut FuturesUnordered<impl Future<Output = (Option<ReplicaPage>, ScanId)>>,
-        deadline: Instant,
-    ) -> Option<ScanPlan> {
-        let mut hedge_at = deadline.min(clock::monotonic_now() + self.hedge_delay);
-        loop {
-            if let Some(plan) = self.find_complete_plan(scans.len()) {
-                return Some(plan.clone());
-            }
-
-            let Some((page, (node, partitions))) = clock::until(hedge_at, scans.next()).await.flatten() else {
-                self.record_stall();
-                return None;
-            };
-            let Some(page) = page else {
-                self.failed.insert(node);
-                return None;
-            };
-
-            self.pages.insert((node, partitions), Some(page));
-            if self.needs_stalled_nodes {
-                // The latest plan could not avoid all stalled nodes. After this reply, a plan without the remaining
-                // ones may be possible, so the next attempt is brought forward.
-                hedge_at = hedge_at.min(clock::monotonic_now() + HEDGE_AFTER);
-            }
-        }
-    }
-
-    fn find_complete_plan(&self, running_scans: usize) -> Option<&ScanPlan> {
-        let ended_scans = self.pages.len() - running_scans;
-        self.plans.iter().find(|plan| plan.len() <= ended_scans && has_all_pages(plan, &self.pages))
-    }
-
-    fn record_stall(&mut self) {
-        let unanswered_scans = self.pages.iter().filter(|(_, page)| page.is_none());
-        self.stalled = unanswered_scans.map(|((node, _), _)| *node).collect();
-        self.hedge_delay = (self.hedge_delay * 2).min(MAX_HEDGE_DELAY);
-    }
-
-    fn mark_bypassed_nodes_slow(&self, coordinator: &Coordinator, complete_plan: &ScanPlan) {
-        for node in self.stalled.iter().filter(|node| !complete_plan.contains_key(node)) {
-            coordinator.mark_slow(*node);
-        }
-    }
-
-    fn take_merged_page(&mut self, complete_plan: &ScanPlan) -> MergedPage {
-        merge(complete_plan.clone().into_iter().filter_map(|scan| self.pages.remove(&scan).flatten()))
-    }
-}
-
-/// Chooses the nodes to scan. Fails if a partition has no quorum without the `excluded` nodes.
-fn plan_scans(
-    coordinator: &Arc<Coordinator>,
-    ring: &Arc<RingEpoch>,
-    consistency: Consistency,
-    excluded: &HashSet<NodeId>,
-) -> Result<ScanPlan, FailedOperation> {
-    let candidate = |node: &RingNode| (!excluded.contains(&node.id)).then(|| coordinator.candidate(node));
-    let candidates: Vec<_> = ring.nodes().iter().map(candidate).collect();
-    let grouped = coordinator.replica.scans.replica_sets.for_ring(ring);
-    scan_plan::plan(ring.nodes(), &candidates, &grouped, consistency.required(ring.replica_count()))
-        .map_err(|partition| quorum_failure(coordinator, ring, partition, consistency))
-}
-
-fn quorum_failure(
-    coordinator: &Arc<Coordinator>,
-    ring: &Arc<RingEpoch>,
-    partition: PartitionId,
-    consistency: Consistency,
-) -> FailedOperation {
-    let kind = QuorumFailureKind::Unreachable;
-    let route = coordinator.route_partition(Arc::clone(ring), partition);
-    let required = consistency.required(route.participants().copies());
-    request::to_operation_error(&route, QuorumFailure { kind, may_be_applied: false, required, received: 0 })
+    };
+    let (plan, pages) = scan_round::run(coordinator, ring, options, excluded, scans_of).await?;
+    Ok((plan, merge(pages.into_iter())))
 }
 
 struct ReplicaPage {
@@ -393,7 +257,7 @@ struct ReplicaPage {
 
 /// Reads a page from one node; `None` if the node refuses or does not reply. With `versions_only` the node sends no
 /// values, and the page is marked as lacking them if `request` wanted them.
-async fn scan_node(
+async fn read_replica_page(
     coordinator: &Arc<Coordinator>,
     node: NodeId,
     mut request: ScanRequest,
@@ -405,21 +269,8 @@ async fn scan_node(
         request.with_values = false;
     }
 
-    let reply = if node == coordinator.id {
-        match pages::try_read_inline(&coordinator.replica, ScanKind::Records, &request) {
-            Some(reply) => reply,
-            None => pages::read_on_pool(&coordinator.replica, ScanKind::Records, request, deadline).await,
-        }
-    } else {
-        coordinator.peers.request(node, &PeerRequest::Scan(request), TrafficClass::Sync, deadline).await.ok()?
-    };
-
-    match reply {
+    match scan_round::ask_node(coordinator, node, ScanKind::Records, request, deadline).await? {
         PeerReply::Scanned { items, more } => Some(ReplicaPage { items, more, lacks_values }),
-        PeerReply::Refused(refusal) => {
-            coordinator.record_refusal(refusal);
-            None
-        }
         _ => None,
     }
 }

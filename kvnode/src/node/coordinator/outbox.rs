@@ -85,6 +85,10 @@ impl OutgoingRequest {
         )
     }
 
+    pub(super) fn is_vote(&self) -> bool {
+        matches!(self.recipient.ask, ReplicaRequestKind::Prepare | ReplicaRequestKind::Accept)
+    }
+
     /// Whether a batch may hold the request back. An offer already has its stamp, so while it waited, a later put of its
     /// key could reach a peer first. That peer would refuse the offer, which fails if the other peer is silent.
     fn may_wait(&self) -> bool {

@@ -164,6 +164,10 @@ impl OperationSchedule {
         }
     }
 
+    fn has_deferred_votes(&self) -> bool {
+        self.state.lock().deferred.iter().any(OutgoingRequest::is_vote)
+    }
+
     fn sweep_at(&self) -> Option<Instant> {
         self.state.lock().sweep_at
     }
@@ -174,6 +178,10 @@ impl OperationSchedule {
             let mut timer = pin!(clock::sleep_until(at));
             // `changed` signals either deferred requests or a new sweep time. Only the latter needs a new timer.
             while self.sweep_at() == Some(at) {
+                // tokio runs a woken task next, so without this pause the votes of a batch would each be sent alone.
+                if self.has_deferred_votes() {
+                    tokio::task::yield_now().await;
+                }
                 let deferred = std::mem::take(&mut self.state.lock().deferred);
                 self.links.send(deferred);
                 tokio::select! {

@@ -17,6 +17,7 @@ use protocol::register::replicas::{
     QuorumEvent, QuorumFailure, QuorumFailureKind, ReplicaIndex, ReplicaRequestKind, SendRequest,
 };
 use protocol::register::{OfferVerdict, ReplicaRefusal, ReplicaReply, ReplicaRequest};
+use protocol::stamp::Stamp;
 use tokio::sync::oneshot;
 
 use super::failure::{self, Applied};
@@ -69,6 +70,9 @@ pub(super) enum WriteInput {
     New(WriteContent),
     /// The record of a conditional write that was chosen by vote.
     Chosen(Record),
+    /// A value of a backup, with its stamp from `protocol::register::restored`. If the key has another record, the write
+    /// fails as not applied.
+    Restored(Stamp, Value),
 }
 
 /// Writes a key as coordinator. The write starts at once, and the future only waits for its result.
@@ -105,7 +109,7 @@ pub(super) fn write_with_callback(target: OperationContext, input: WriteInput, o
 pub(super) fn start(target: OperationContext, input: WriteInput, on_result: impl WriteCallback, outbox: &mut Outbox) {
     let route = &target.route;
     let consistency = target.options.consistency;
-    let stores_new_value = matches!(input, WriteInput::New(Some(_)));
+    let stores_new_value = matches!(input, WriteInput::New(Some(_)) | WriteInput::Restored(..));
     if stores_new_value && let Some(failure) = target.coordinator.disk_full_failure(route, consistency) {
         return on_result(Err(to_operation_error(route, failure)));
     }
@@ -114,12 +118,19 @@ pub(super) fn start(target: OperationContext, input: WriteInput, on_result: impl
     let mut sends = Sends::new();
     let (mut writer, progress) = match input {
         WriteInput::New(value) => {
-            // With fewer than three replicas, no quorum is left to miss a put while one node is down.
-            let is_put = consistency != Consistency::One && route.participants().copies() >= 3;
-            let kind = if is_put { WriteKind::Put } else { WriteKind::Other };
+            let kind = WriteKind::without_vote(&target);
             let (machine, progress) = start_machine(&target, kind, &mut sends);
             let mut writer = WriteOperation::new(machine, kind, on_result);
             writer.content = Some(value.map_or(Content::Tombstone, Content::Value));
+            (writer, progress)
+        }
+        WriteInput::Restored(stamp, value) => {
+            // An offer would be stored before the key is known to be absent, so this write takes both rounds.
+            let kind = WriteKind::without_vote(&target);
+            let (machine, progress) = QuorumWrite::start(route.participants(), route.zones(), consistency, &mut sends);
+            let mut writer = WriteOperation::new(kind.order_replicas(machine, route), kind, on_result);
+            writer.content = Some(Content::Value(value));
+            writer.restored_stamp = Some(stamp).filter(|_| Safeguard::RestoredBelowClients.is_on());
             (writer, progress)
         }
         WriteInput::Chosen(record) => {
@@ -186,6 +197,12 @@ enum WriteKind {
 }
 
 impl WriteKind {
+    fn without_vote(OperationContext { route, options, .. }: &OperationContext) -> Self {
+        // With fewer than three replicas, no quorum is left to miss a put while one node is down.
+        let is_put = options.consistency != Consistency::One && route.participants().copies() >= 3;
+        if is_put { Self::Put } else { Self::Other }
+    }
+
     fn order_replicas(self, machine: QuorumWrite, route: &KeyRoute) -> QuorumWrite {
         if self == Self::Put && Safeguard::OwnCopyLast.is_on() {
             machine.with_peers_first(route.own_replica())
@@ -200,6 +217,8 @@ struct WriteOperation<A> {
     kind: WriteKind,
     /// The content to write; `None` once the record is stamped.
     content: Option<Content>,
+    /// The stamp that the content must get, if it is from a backup.
+    restored_stamp: Option<Stamp>,
     /// The callback for the write's result; `None` once the result is delivered.
     on_result: Option<A>,
     /// Whether the key is marked as having an offer in flight.
@@ -219,6 +238,7 @@ impl<A: WriteCallback> WriteOperation<A> {
             machine,
             kind,
             content: None,
+            restored_stamp: None,
             on_result: Some(on_result),
             until_micros: 0,
             replaced_before: None,
@@ -248,7 +268,8 @@ impl<A: WriteCallback> WriteOperation<A> {
 
         let test_ignores_version = self.machine.will_offer() && !Safeguard::OffersAboveOwnVersion.is_on();
         let highest = if test_ignores_version { Version::NONE } else { highest };
-        let stamp = coordinator.replica.issue_stamp(highest.stamp.max(route.epoch.floor().new_stamp_lower_bound()));
+        let lower_bound = highest.stamp.max(route.epoch.floor().new_stamp_lower_bound());
+        let stamp = self.restored_stamp.unwrap_or_else(|| coordinator.replica.issue_stamp(lower_bound));
         self.send_record(Record { stamp, content }, target, sends)
     }
 
@@ -256,6 +277,11 @@ impl<A: WriteCallback> WriteOperation<A> {
     /// responds to the client once the write has succeeded or failed.
     fn advance(&mut self, mut progress: WriteProgress, target: &OperationContext, sends: &mut Sends) -> FlightAction {
         if let WriteProgress::NeedStamp { highest } = progress {
+            // Only a vote can tell whether another record still counts. After this failure, the batch holds that vote.
+            if self.restored_stamp.is_some_and(|own| highest.stamp != Stamp::ZERO && highest.stamp != own) {
+                self.reply(Err(failure::unreachable_replicas(&target.route, Applied::No)), target);
+                return FlightAction::Finish;
+            }
             progress = self.stamp_and_send(highest, target, sends);
         }
 
@@ -278,7 +304,9 @@ impl<A: WriteCallback> WriteOperation<A> {
     fn succeed(&mut self, target: &OperationContext) -> FlightAction {
         let OperationContext { coordinator, route, .. } = target;
         let replaced = self.replaced_before.unwrap_or(self.machine.replaced_version());
-        let receipt = build_receipt(route, &self.machine, clocks::is_live(&coordinator.members, replaced));
+        // A restored value can only have met itself, from an earlier attempt.
+        let had_value = self.restored_stamp.is_none() && clocks::is_live(&coordinator.members, replaced);
+        let receipt = build_receipt(route, &self.machine, had_value);
         let stamp = receipt.stamp;
         self.reply(Ok(receipt), target);
         if self.kind != WriteKind::Put {
@@ -326,7 +354,8 @@ impl<A: WriteCallback> WriteOperation<A> {
         debug_assert!(self.kind != WriteKind::Chosen, "a chosen record is valid only in the epoch of its vote");
 
         let route = previous.coordinator.route(&previous.key).ok();
-        // Below the GC horizon, a newer tombstone may already be collected, and resending would resurrect the key.
+        // Below the GC horizon, a newer tombstone may already be collected, and resending would resurrect the key. A
+        // restored record is never above the horizon, so it is not sent in the epoch that opens the ring.
         let Some(route) = route.filter(|route| !route.epoch.floor().has_passed(record.stamp)) else {
             return self.reply(Err(failure::timed_out(&previous.route, Applied::Maybe)), previous);
         };
@@ -501,10 +530,7 @@ mod tests {
         let (target, mut sends) =
             (OperationContext::new(&coordinator, route.clone(), key.clone(), options), Sends::new());
         let mut machine = QuorumWrite::of_chosen(route.participants(), route.zones(), options.consistency);
-        let record = Record {
-            stamp: coordinator.replica.issue_stamp(protocol::stamp::Stamp::ZERO),
-            content: Content::Tombstone,
-        };
+        let record = Record { stamp: coordinator.replica.issue_stamp(Stamp::ZERO), content: Content::Tombstone };
         machine.write(record.clone(), |_| true, &mut sends);
         adopt(&node.ring, next).await.expect("adopted");
 

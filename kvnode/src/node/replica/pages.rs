@@ -19,9 +19,12 @@ pub(in crate::node) fn try_read_inline(replica: &Replica, kind: ScanKind, reques
         return Some(PeerReply::Refused(refusal));
     }
 
-    // Short pages come from the key index, which lists no votes.
-    let ScanKind::Records = kind else { return None };
-    let page = replica.scans.short_page(request)?;
+    let page = match kind {
+        ScanKind::Records => replica.scans.short_page(request)?,
+        ScanKind::Summary(partitioner) => replica.scans.short_summary(partitioner, request)?,
+        // Short pages come from the key index, which lists no votes.
+        ScanKind::Votes => return None,
+    };
     // An unchanged ring stands in for the second check of the fence.
     let is_same_ring = Arc::ptr_eq(&ring_before?, &replica.ring()?);
     is_same_ring.then_some(page)

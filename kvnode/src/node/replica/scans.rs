@@ -9,10 +9,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use protocol::key::Partitioner;
+use protocol::ring::epoch::RingEpoch;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::local;
 use super::replica_sets::ReplicaSets;
+use super::{local, summaries};
 use crate::node::membership::clocks;
 use crate::node::membership::members::Members;
 use crate::node::parts::NodeParts;
@@ -36,6 +38,18 @@ const BUILD_RETRY: Duration = Duration::from_secs(60);
 pub(in crate::node) enum ScanKind {
     Records,
     Votes,
+    /// The summaries of live keys in the partitions of a ring.
+    Summary(Partitioner),
+}
+
+impl ScanKind {
+    /// Returns what a `Scan` request asks for. A node without a ring refuses either kind.
+    pub(in crate::node) fn of_scan(request: &ScanRequest, ring: Option<&RingEpoch>) -> Self {
+        match ring {
+            Some(ring) if request.has(ScanRequest::SUMMARY) => Self::Summary(*ring.partitioner()),
+            _ => Self::Records,
+        }
+    }
 }
 
 /// The scans of this replica. Cheap to clone; clones share the limit.
@@ -62,13 +76,22 @@ impl ScanRunner {
         let options = listing_options(request, || clocks::time_lower_bound_micros(&self.members))?;
         let page = self.storage.short_indexed_page(&request.partitions, &request.start, &request.end, options);
         // Once enough listings have missed the index, the whole store is indexed in the background.
-        if page.is_none()
-            && self.storage.is_whole_index_due()
-            && let Some(build) = self.storage.begin_index()
-        {
-            self.tasks.spawn("index", build_index(build, self.storage.clone(), self.tasks.clone()));
+        if page.is_none() && self.storage.is_whole_index_due() {
+            self.start_index_build();
         }
         page.map(|page| self.reply_to_listing(request, options, page))
+    }
+
+    /// Returns a count's summary if that is cheap enough for the event loop.
+    pub(super) fn short_summary(&self, partitioner: Partitioner, request: &ScanRequest) -> Option<PeerReply> {
+        summaries::read_short(&self.storage, partitioner, request, clocks::time_lower_bound_micros(&self.members))
+    }
+
+    /// Indexes the whole store in the background, unless that index exists or would not fit.
+    pub(in crate::node) fn start_index_build(&self) {
+        if let Some(build) = self.storage.begin_index() {
+            self.tasks.spawn("index", build_index(build, self.storage.clone(), self.tasks.clone()));
+        }
     }
 
     /// Turns a page into the reply. If the listing walks many keys and a permit is free, the keys that follow are
@@ -110,6 +133,7 @@ impl ScanRunner {
             match kind {
                 ScanKind::Records => runner.scan_records(&request, now),
                 ScanKind::Votes => local::scan_votes(&runner.storage, &request),
+                ScanKind::Summary(partitioner) => summaries::read(&runner.storage, partitioner, &request, now),
             }
         });
         clock::until(deadline, scanned).await?

@@ -13,6 +13,7 @@ mod proposal;
 mod record;
 mod reply;
 mod request;
+mod summary;
 pub(crate) mod update;
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use super::record::{
     MIN_KEY_BYTES, MIN_RECORD_BYTES, decode_key, decode_name, decode_optional_record, decode_record, decode_stamp,
     decode_version, put_key, put_name, put_optional_record, put_record, put_stamp, put_version,
 };
+use super::summary::{decode_summary, put_summary};
 use super::{Malformed, Reader, TooLarge, decode_all, put_bounded_count};
 use crate::peer::{FailureKind, ForwardReply, MAX_SHARED_REQUESTS, OperationFailure, PeerReply};
 
@@ -47,6 +48,7 @@ const OFFERED: u8 = 24;
 const NOTED: u8 = 25;
 const TOKENS: u8 = 27;
 const RELAY: u8 = 29;
+const SUMMARY: u8 = 33;
 /// The tag of an omitted reply inside [`MANY`].
 const LEFT_OUT: u8 = 0;
 
@@ -89,6 +91,10 @@ pub(crate) fn encode_reply(out: &mut BytesMut, reply: &PeerReply) -> Result<(), 
         PeerReply::Many(replies) => return put_reply_batch(out, replies),
         PeerReply::Forward(reply) => return put_forward(out, reply),
         PeerReply::Scanned { items, more } => return put_scan_reply(out, items, *more),
+        PeerReply::Summary(summary) => {
+            out.put_u8(SUMMARY);
+            return put_summary(out, summary);
+        }
         PeerReply::Changes(page) => {
             out.put_u8(CHANGES);
             return put_page(out, page);
@@ -129,6 +135,7 @@ pub(crate) fn decode_reply(body: Bytes) -> Result<PeerReply, Malformed> {
         WRITTEN_MANY => Ok(PeerReply::WrittenMany),
         NOTED => Ok(PeerReply::Noted),
         SCANNED => decode_scan_reply(reader),
+        SUMMARY => decode_summary(reader).map(PeerReply::Summary),
         CHANGES => decode_page(reader).map(PeerReply::Changes),
         CONFIRMED_CHANGES => decode_confirmed_page(reader).map(PeerReply::ConfirmedChanges),
         DIGESTS => decode_digests(reader).map(PeerReply::Digests),

@@ -3,14 +3,16 @@
 //! It holds each key's partition and version, and no values. The committer updates it after a batch's sync and before
 //! its acknowledgements, so it shows every acknowledged write and nothing that a power cut could take back.
 //!
-//! It is a cache of at most an eighth of the engine's, and is dropped when the engine is reopened. It starts with the
-//! ranges that are listed, so their cost does not depend on the other keys. If listings keep asking for new ranges and
-//! all keys fit, a background build indexes the whole store. When that index outgrows the bound, ranges take over.
+//! It is a cache of at most an eighth of the engine's, and is dropped when the engine is reopened. A small store is
+//! indexed as a whole in the background when the node starts. The index of a large store starts with the ranges that are
+//! listed, so their cost does not depend on the other keys, and is completed if listings keep asking for new ranges and
+//! all keys fit. When the index of the whole store outgrows the bound, ranges take over.
 //!
 //! Reading order: `tree` (the compact sorted map), this file (the life cycle), `ranges` and `fill` (the listed ranges),
-//! `page` (how the index is read).
+//! `page` (how the index is read), `live_keys` (how a count reads it).
 
 pub(in crate::storage) mod fill;
+pub(in crate::storage) mod live_keys;
 mod page;
 mod ranges;
 mod tree;
@@ -39,6 +41,8 @@ const MIN_ENTRY_BYTES: u64 = 30;
 /// their scans have cost about a quarter of the build.
 const MIN_COLD_LISTINGS: u64 = 3;
 const RECORDS_PER_COLD_LISTING: u64 = 4096;
+/// A store with fewer records is indexed when the node starts, which takes a few seconds in the background.
+const MAX_RECORDS_INDEXED_AT_START: u64 = 1_000_000;
 /// Records that are read or changed under one hold of a lock.
 const RECORDS_PER_LOCK: usize = 64;
 /// Number of lock acquisitions per build step.
@@ -204,6 +208,11 @@ pub(crate) struct IndexBuild {
 }
 
 impl Storage {
+    /// Whether the store is small enough to be indexed before any listing has asked for it.
+    pub(crate) fn is_indexed_at_start(&self) -> bool {
+        self.shared().counters.totals.lock().records < MAX_RECORDS_INDEXED_AT_START
+    }
+
     /// Whether enough listings have missed the index to justify indexing the whole store.
     pub(crate) fn is_whole_index_due(&self) -> bool {
         let records = self.shared().counters.totals.lock().records;

@@ -6,13 +6,14 @@ use crate::sources::crate_sources;
 /// The lowest layer comes first, so a row names only earlier rows.
 const NODE: ImportRules = &[
     ("operation", &[]),
+    ("internal_keys", &[]),
     ("admin", &["operation"]),
     ("lease", &["admin"]),
     ("membership", &["admin", "operation"]),
     ("parts", &["membership::gossip"]),
-    ("replica", &["membership", "parts"]),
+    ("replica", &["internal_keys", "membership", "parts"]),
     // The client path. It knows nothing of the background work.
-    ("coordinator", &["membership", "operation", "parts", "replica"]),
+    ("coordinator", &["internal_keys", "membership", "operation", "parts", "replica"]),
     ("watch", &["coordinator", "membership", "operation", "parts", "replica"]),
     // The background work. It knows nothing of the client path.
     ("repair", &["admin", "membership", "parts", "replica"]),

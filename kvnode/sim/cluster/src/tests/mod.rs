@@ -3,10 +3,12 @@
 mod busy_keys;
 mod churn;
 mod corruption;
+mod counts;
 mod health;
 mod operation_costs;
 mod recovery;
 mod regressions;
+mod restores;
 mod safeguards;
 mod safeguards_of_puts;
 mod safeguards_of_retries;
@@ -16,6 +18,7 @@ mod tokens;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::time::Duration;
 
 use clap::Parser as _;
@@ -23,10 +26,11 @@ use kvsim_world::disk::Fault;
 
 use crate::Cli;
 use crate::ambush::{Ambush, AmbushFault, AmbushTrigger};
+use crate::http::{SimRequest, SimResponse};
 use crate::plan::ScenarioStep::*;
 use crate::plan::{Plan, ScenarioStep, Workload};
 use crate::retries::Timing;
-use crate::run::{self, Rule, TraceDetail};
+use crate::run::{self, Rule, Sim, TraceDetail};
 
 const A1: usize = 0;
 const B1: usize = 1;
@@ -94,6 +98,32 @@ fn assert_passes(plan: Plan) -> BTreeMap<&'static str, u64> {
     let (seed, outcome) = (plan.seed, run::execute(plan, TraceDetail::Nothing));
     assert_eq!(outcome.violations, [], "seed {seed}");
     outcome.counts
+}
+
+/// Runs a scenario that has its own clients and checks, on nodes that are created but not started.
+fn run_own_scenario(
+    plan: Plan,
+    scenario: impl AsyncFnOnce(&Rc<Sim>) -> Result<(), String> + 'static,
+) -> Result<(), String> {
+    let sim = Sim::new(plan, TraceDetail::Nothing);
+    let scenario_sim = Rc::clone(&sim);
+    let result = kvsim_world::run(sim.plan.seed, async move {
+        scenario_sim.nodes.create(&scenario_sim.plan);
+        scenario(&scenario_sim).await
+    });
+    sim.nodes.remove_files();
+    sim.take_violations().first().map_or(result?, |violation| Err(violation.to_string()))
+}
+
+/// Repeats a request until it is decided.
+async fn send_until_decided(sim: &Sim, node: usize, request: &SimRequest) -> Result<SimResponse, String> {
+    for _ in 0..100 {
+        match request.send(sim, node).await {
+            Ok(response) if response.is_decided() => return Ok(response),
+            _ => run::sleep_millis(300).await,
+        }
+    }
+    Err(format!("{request} is never decided"))
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! Lists keys, counts them, and groups them by a delimiter, by reading ordinary pages one after another.
+//! Lists keys, counts them, and groups them by a delimiter, by reading pages one after another.
 //!
-//! Replicas need no support for this. A page may be short or empty, because it lacks the internal keys. If a page
+//! A page may be short or empty, because it lacks the internal keys. If a page
 //! ends inside a common prefix, the next one starts after that prefix. Pages stay small while most of their keys are
 //! skipped, so the cost is proportional to the result. A walk returns a cursor after half of its timeout, or if a page
 //! fails after it has made progress.
@@ -150,17 +150,19 @@ fn detach_from_message((key, record): &mut (Key, Record)) {
     *key = key.detached();
 }
 
-/// Counts the live keys of a range, `query.limit` at a time.
+/// Counts the live keys of a range. Once the node has listed a page instead of counting it, the rest is listed too.
 pub(super) async fn count<F>(read: impl Fn(ListQuery) -> F, query: ListQuery) -> Result<WalkResult, FailedOperation>
 where
     F: Future<Output = Result<ListResult, FailedOperation>>,
 {
     let mut pages = PageReader::new(read, query.deadline);
     let mut found = WalkResult { next: Some(query.start.clone()), ..WalkResult::default() };
+    let mut may_count = true;
     while let Some(start) = found.next.clone()
-        && let Some(page) = pages.next_or_stop(ListQuery { start, ..query.clone() }).await?
+        && let Some(page) = pages.next_or_stop(ListQuery { start, may_count, ..query.clone() }).await?
     {
-        found.count += page.items.len() as u64;
+        may_count = page.counted.is_some();
+        found.count += page.counted.unwrap_or(0) + page.items.len() as u64;
         found.next = page.next;
         found.epoch = page.epoch.0;
     }
@@ -327,7 +329,8 @@ mod tests {
         let (mut entries, mut read, mut next) = (Vec::new(), 0, Some(Bytes::new()));
         while let Some(start) = next {
             let (consistency, deadline) = (Consistency::Quorum, clock::monotonic_now());
-            let query = ListQuery { start, end: Bytes::new(), limit, with_values, consistency, deadline };
+            let query =
+                ListQuery { start, end: Bytes::new(), limit, with_values, may_count: false, consistency, deadline };
             let mut walk = DelimiterWalk::new(&query, delimiter);
             while let Some(page_query) = walk.next_query() {
                 let bytes = Bytes::from_static(if page_query.with_values { b"v" } else { b"" });
@@ -345,6 +348,7 @@ mod tests {
                     items,
                     next: range.next().map(|key| key.clone().into()),
                     epoch: EpochNumber(1),
+                    counted: None,
                 });
             }
             assert!(walk.found.items.iter().all(|(_, record)| record.value_bytes() == usize::from(with_values)));

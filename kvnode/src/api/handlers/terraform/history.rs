@@ -152,7 +152,15 @@ async fn list_versions<S: NodeService>(api: &Api<S>, state_key: &Key, consistenc
     let mut numbers = Vec::new();
     for _ in 0..MAX_PAGES {
         let deadline = default_deadline();
-        let query = ListQuery { start, end: end.clone(), limit: PAGE_KEYS, with_values: false, consistency, deadline };
+        let query = ListQuery {
+            start,
+            end: end.clone(),
+            limit: PAGE_KEYS,
+            with_values: false,
+            may_count: false,
+            consistency,
+            deadline,
+        };
         let page = api.node.list(query).await.ok()?;
         // The range can also hold the keys of another state, whose name begins like a version key of this one.
         let versions = page.items.iter().filter_map(|(key, _)| split_version_key(key.as_bytes()));

@@ -24,7 +24,7 @@ use crate::storage::read::scan::{self, MAX_PAGE_BYTES, PageOptions, ScanPage};
 use crate::storage::shared::SharedStore;
 
 /// Entries that are visited under one hold of the lock: tens of microseconds. A nonblocking page takes one hold.
-const VISITS_PER_LOCK: usize = 4096;
+pub(super) const VISITS_PER_LOCK: usize = 4096;
 /// Cost of moving an expired value to the dead entries, measured in visits.
 const VISITS_PER_MOVE: usize = 32;
 /// Cost of entering a listed range, measured in visits.
