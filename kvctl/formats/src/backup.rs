@@ -13,6 +13,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, BufReader, Read};
 
+use kvclient::LinePage;
 use kvclient::line::Line;
 use kvnode_api::key_text;
 use kvnode_api::tokens::TokenRegistry;
@@ -158,16 +159,23 @@ impl BackupWriter {
 
     /// Returns the text of a page and its checksum line, or `None` if an item has no value.
     pub fn page(&mut self, items: Vec<ListItem>, micros: u64) -> Option<Vec<u8>> {
-        // Growing the text would copy it several times.
-        let item_bytes = |item: &ListItem| item.key.len() + item.value.as_ref().map_or(0, String::len) + 32;
-        let mut text = Vec::with_capacity(items.iter().map(item_bytes).sum::<usize>() + 256);
-        for item in items {
-            Line::of(item)?.write(&mut text);
+        self.page_of_lines(LinePage::of(items)?, micros).ok()
+    }
+
+    /// Returns the text of a page and its checksum line.
+    ///
+    /// # Errors
+    /// The page has a line that is not a key with its value.
+    pub fn page_of_lines(&mut self, mut page: LinePage, micros: u64) -> Result<Vec<u8>, kvclient::Error> {
+        let checksum_line_bytes = 256;
+        let mut text = Vec::with_capacity(page.text().len() + checksum_line_bytes);
+        while page.take_line(|line, _| text.extend_from_slice(line))?.is_some() {
             self.point.keys += 1;
         }
+
         self.point.sum.update(&text);
         text.extend(self.encode_metadata(&MetadataLine::SoFar(self.checksum(micros))));
-        Some(text)
+        Ok(text)
     }
 
     /// Returns the trailer, both as a value and as text.

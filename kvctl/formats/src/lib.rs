@@ -2,7 +2,7 @@
 //!
 //! `backup` is the format with its checksums, and `envelope` the compression and encryption around it. `name` names
 //! the files, `choice` picks one to restore, and `retention` the ones to delete; both use `drops`. `import` reads other
-//! tools' formats, and `printed` has the lines of listings and watches.
+//! tools' formats, `export` writes what it reads best, and `printed` has the lines of listings and watches.
 //!
 //! The crate opens no file and reads no clock. It is separate from kvctl because release builds optimise it, together
 //! with the generic code of age and zstd that it instantiates.
@@ -11,6 +11,7 @@ pub mod backup;
 pub mod choice;
 pub mod drops;
 pub mod envelope;
+pub mod export;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 pub mod import;

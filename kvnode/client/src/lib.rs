@@ -22,6 +22,7 @@ mod error;
 mod issue_time;
 mod key_in_query;
 pub mod line;
+mod line_page;
 mod lock;
 mod mirror;
 mod operations;
@@ -44,6 +45,8 @@ pub use environment::EnvironmentError;
 pub use error::{Attempt, BuildError, Error};
 #[doc(hidden)]
 pub use issue_time::IssueTime;
+#[doc(hidden)]
+pub use line_page::LinePage;
 pub use lock::{Lock, Lost};
 pub use mirror::Mirror;
 pub use operations::{Form, Found, ListQuery, Options, Page, Probe, PutOptions, Receipt, Version};

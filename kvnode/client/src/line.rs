@@ -12,6 +12,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use kvnode_api::key_text;
+use kvnode_api::record_line::RecordLine;
 use kvnode_api::types::{ListItem, times};
 
 /// Extra fields of listings that hold no stored data, and are skipped without a report.
@@ -74,6 +75,14 @@ pub enum LineError {
     /// `expires_at` is not a valid timestamp.
     #[error("expires_at is not a timestamp such as 2030-01-31T12:00:00Z")]
     Expiry,
+}
+
+#[doc(hidden)]
+impl From<RecordLine<'_>> for Line {
+    fn from(RecordLine { key, value, content_type, content_encoding, expires_at }: RecordLine<'_>) -> Self {
+        let (content_type, content_encoding) = (content_type.map(Into::into), content_encoding.map(Into::into));
+        Self { key: key.into(), value: value.into(), content_type, content_encoding, expires_at }
+    }
 }
 
 impl Line {

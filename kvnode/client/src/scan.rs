@@ -6,18 +6,19 @@ use bytes::Bytes;
 use kvnode_api::value_text;
 
 use super::call::ApiCall;
-use super::{Client, Error, Form, ListQuery, PageAhead};
+use super::line_page::bad_page;
+use super::{Client, Error, Form, LinePage, ListQuery, PageAhead};
 use kvnode_api::headers::KV_CLUSTER;
 use kvnode_api::key_text;
 use kvnode_api::limits::MAX_LIST_KEYS;
-use kvnode_api::types::{CountDocument, DelimitedListDocument, ListItem, Outcome};
+use kvnode_api::types::{CountDocument, DelimitedListDocument, ListItem};
 
 /// The keys under a prefix in byte order, read a page at a time.
 pub struct Scan {
     client: Client,
     /// The query for the next page; `None` after the last one.
     query: Option<ListQuery>,
-    page: std::vec::IntoIter<ListItem>,
+    page: LinePage,
     ahead: Option<PageAhead>,
 }
 
@@ -29,7 +30,7 @@ impl Client {
         let (form, limit) = (Some(Form::Records), Some(MAX_LIST_KEYS));
         let query = ListQuery { prefix: prefix.to_vec(), form, limit, ..ListQuery::default() };
         let client = self.listing_history(self.lists_history.unwrap_or(false));
-        Scan { client, query: Some(query), page: Vec::new().into_iter(), ahead: None }
+        Scan { client, query: Some(query), page: LinePage::default(), ahead: None }
     }
 
     /// Lists one page, in which keys with the delimiter after the prefix are grouped into common prefixes.
@@ -68,22 +69,22 @@ impl Scan {
     /// Returns the next key and value, or `None` at the end. It may be called again after an error.
     pub async fn next_entry(&mut self) -> Result<Option<(Vec<u8>, Bytes)>, Error> {
         loop {
-            if let Some(item) = self.page.next() {
-                return decode_entry(&item).map(Some);
+            if let Some(entry) = self.page.take_line(|_, line| decode(&line.key, &line.value))? {
+                return entry.map(Some);
             }
             let Some(query) = &self.query else { return Ok(None) };
-            let page = self.client.list_ahead(query, &mut self.ahead).await?;
-            self.query = page.next.map(|next| ListQuery { cursor: Some(next), ..query.clone() });
-            self.page = page.items.into_iter();
+            self.page = self.client.list_lines(query, &mut self.ahead).await?;
+            self.query = self.page.next.take().map(|next| ListQuery { cursor: Some(next), ..query.clone() });
         }
     }
 }
 
 /// Decodes the key and value of an item. The value is empty if the item has none.
 pub(super) fn decode_entry(item: &ListItem) -> Result<(Vec<u8>, Bytes), Error> {
-    let bad = |reason: String| Error::BadAnswer { endpoint: "a node".to_owned(), reason, outcome: Outcome::NotApplied };
-    let key = key_text::decode(item.key.as_bytes()).map_err(|error| bad(error.to_string()))?;
-    let value =
-        value_text::decode(item.value.as_deref().unwrap_or_default()).map_err(|error| bad(error.to_string()))?;
-    Ok((key.into_owned(), value.into()))
+    decode(&item.key, item.value.as_deref().unwrap_or_default())
+}
+
+fn decode(key: &str, value: &str) -> Result<(Vec<u8>, Bytes), Error> {
+    let key = key_text::decode(key.as_bytes()).map_err(bad_page)?;
+    Ok((key.into_owned(), value_text::decode(value).map_err(bad_page)?.into()))
 }

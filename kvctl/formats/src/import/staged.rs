@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Seek};
 
 use kvclient::line::Line;
+use kvnode_api::record_line::RecordLine;
 
 use super::{ConversionReport, sorted};
 use crate::input::BoundedLines;
@@ -35,6 +36,7 @@ impl StagedEntries {
     /// The next entry to store.
     pub fn next_key(&mut self) -> io::Result<Option<Line>> {
         let Some((_, line)) = self.lines.next()? else { return Ok(None) };
-        Line::read(line).map(|(line, _)| Some(line)).map_err(io::Error::other)
+        // The conversion has checked the entry already.
+        Ok(Some(RecordLine::parse(line)?.into()))
     }
 }

@@ -241,18 +241,17 @@ impl BackupTransfer<'_> {
         let mut pages = self.pages_after(&client, &last_key);
 
         loop {
-            let items = tokio::select! {
+            let lines = tokio::select! {
                 biased;
                 () = self.session.interruption.wait() => {
                     let message = format!("interrupted after {}", pluralize(writer.keys(), "key"));
                     return Err(CommandError::new(Exit::Interrupted, message));
                 }
-                page = pages.next() => page?,
+                page = pages.next_lines() => page?,
             };
-            let Some(items) = items else { break };
+            let Some(lines) = lines else { break };
 
-            let page = writer.page(items, clock::wall_micros());
-            let page = page.ok_or_else(|| CommandError::failed("a node listed a key without its value"))?;
+            let page = writer.page_of_lines(lines, clock::wall_micros())?;
             let header = std::mem::take(&mut pending_header);
             self.put(if header.is_empty() { page } else { [header, page].concat() }).await?;
             // Once a page is written, the part is worth keeping, but `--resume` can continue only a plain backup.

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use kvclient::{Client, ListQuery, PageAhead};
+use futures_util::future::BoxFuture;
+use kvclient::{Client, Error, LinePage, ListQuery, PageAhead};
 use kvnode_api::types::ListItem;
 
 use super::{REQUEST_TIMEOUT, RETRY_TIMEOUT, RetryState, is_retryable};
@@ -13,6 +14,9 @@ use crate::error::CommandError;
 
 /// Keys requested per page, which is the server's maximum.
 const PAGE_SIZE: usize = 1000;
+
+/// The method of the client that reads one page.
+type ReadPage<P> = for<'a> fn(&'a Client, &'a ListQuery, &'a mut Option<PageAhead>) -> BoxFuture<'a, Result<P, Error>>;
 
 /// A cursor over the pages of a key range.
 pub(crate) struct PageCursor {
@@ -44,16 +48,31 @@ impl PageCursor {
 
     /// Returns the next page, which may be empty, or `None` after the last.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<ListItem>>, CommandError> {
+        let page = if self.is_sequential {
+            self.read_page(Client::list_ahead).await?
+        } else {
+            self.read_page(|client, query, _| client.list(query)).await?
+        };
+        Ok(page.map(|page| {
+            self.continue_at(page.next);
+            page.items
+        }))
+    }
+
+    /// Like [`PageCursor::next`], for a query of whole records.
+    pub(crate) async fn next_lines(&mut self) -> Result<Option<LinePage>, CommandError> {
+        let page = self.read_page(Client::list_lines).await?;
+        Ok(page.inspect(|page| self.continue_at(page.next.clone())))
+    }
+
+    async fn read_page<P>(&mut self, read: ReadPage<P>) -> Result<Option<P>, CommandError> {
         if self.is_done {
             return Ok(None);
         }
 
         let mut attempts = RetryState::begin(self.client.clone(), self.retry_timeout);
         let page = loop {
-            let (client, query) = (&attempts.client, &self.query);
-            let listing =
-                if self.is_sequential { client.list_ahead(query, &mut self.ahead) } else { client.list(query) };
-            match listing.await {
+            match read(&attempts.client, &self.query, &mut self.ahead).await {
                 Ok(page) => break page,
                 // `back_off` sleeps before the next attempt, or returns false if the time for retries is up.
                 Err(error) if is_retryable(&error) && attempts.back_off().await => {}
@@ -64,8 +83,11 @@ impl PageCursor {
         // Only later pages are retried, so that an unreachable cluster is reported at once.
         self.retry_timeout = RETRY_TIMEOUT;
         self.client = attempts.client;
-        self.is_done = page.next.is_none();
-        self.query.cursor = page.next;
-        Ok(Some(page.items))
+        Ok(Some(page))
+    }
+
+    fn continue_at(&mut self, cursor: Option<String>) {
+        self.is_done = cursor.is_none();
+        self.query.cursor = cursor;
     }
 }

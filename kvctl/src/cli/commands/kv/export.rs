@@ -6,8 +6,6 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
-use formats::import::is_ambiguous_base64;
-use kvclient::line::Line;
 use kvclient::{Form, ListQuery};
 
 use super::key::{KeyEncoding, PrefixFlag, decode};
@@ -40,15 +38,8 @@ pub(super) async fn run(session: &Session, export: &ExportArgs) -> Result<Exit, 
     let mut pages = PageCursor::new(client, query);
 
     let mut text = Vec::new();
-    while let Some(items) = pages.next().await? {
-        for item in items {
-            let line = Line::of(item).ok_or_else(|| CommandError::failed("a node listed a key without its value"))?;
-            if is_ambiguous_base64(&line.value) {
-                line.write_with_size(&mut text);
-            } else {
-                line.write(&mut text);
-            }
-        }
+    while let Some(page) = pages.next_lines().await? {
+        formats::export::append_page(page, &mut text)?;
 
         debug_assert!(text.is_empty() || text.ends_with(LINE_END));
         let withheld = text.len().saturating_sub(LINE_END.len());
