@@ -5,19 +5,21 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::request::Parts;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use kvclient::Client;
+use kvnode_api::limits::MAX_BATCH_OPERATIONS;
 use kvnode_runtime::clock;
 use kvnode_runtime::tasks::Tasks;
 
 use crate::blocking::BlockingQueries;
 use crate::cluster::{Caller, Callers};
-use crate::engine::{Engine, with_deadline};
+use crate::engine::{Engine, KeysToDelete, with_deadline};
 use crate::failure::Failure;
-use crate::limits::{BODY_TIMEOUT, CALLS_PER_REQUEST};
+use crate::limits::{BATCHES_PER_REQUEST, BODY_TIMEOUT, CALLS_PER_REQUEST};
 use crate::outage::OutageDetector;
 use crate::request::{self, Operation, Route};
 use crate::response::{self, Response};
@@ -127,12 +129,18 @@ impl Api {
         with_deadline(self.engine.write(client, key, write)).await
     }
 
-    /// Deletes the keys one by one, each with its own deadline, so that every one keeps its lock delay.
+    /// Deletes the keys under a prefix. Each batch and each single delete has its own deadline.
     async fn delete_prefix(&self, client: &Client, prefix: &[u8]) -> Result<(), Failure> {
-        let keys = with_deadline(self.engine.keys_to_delete(client, prefix)).await?;
+        let KeysToDelete { unclaimed, mut others } = with_deadline(self.engine.keys_to_delete(client, prefix)).await?;
+
+        for keys in unclaimed.chunks(MAX_BATCH_OPERATIONS * BATCHES_PER_REQUEST) {
+            let batches = keys.chunks(MAX_BATCH_OPERATIONS).map(|batch| self.engine.delete_unclaimed(client, batch));
+            others.extend(with_deadline(try_join_all(batches)).await?.into_iter().flatten());
+        }
+
         let delete =
             |key: Vec<u8>| async move { self.write(client, &key, &Write::Delete { cas: None }).await.map(drop) };
-        futures_util::stream::iter(keys).map(Ok).try_for_each_concurrent(CALLS_PER_REQUEST, delete).await
+        futures_util::stream::iter(others).map(Ok).try_for_each_concurrent(CALLS_PER_REQUEST, delete).await
     }
 }
 

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kvclient::{Changed, Client, Config, Form, ListQuery, Options, Precondition, PutOptions, Renewed, WriteError};
 use kvnode_api::limits::MAX_LIST_KEYS;
-use kvnode_api::types::ListItem;
+use kvnode_api::types::{BatchOperation, BatchRequest, BatchResponse, BatchResult, ListItem, Outcome};
 use kvnode_api::{key_text, media};
 use kvnode_runtime::clock;
 use lru::LruCache;
@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use crate::failure::{Denial, Failure, Outage};
 use crate::indexes::Fingerprint;
 use crate::limits::{CALL_TIMEOUT, MAX_TOKENS, OPERATION_TIMEOUT};
-use crate::store::{Change, Entry, Page, Position, Store, WriteFailure};
+use crate::store::{Change, DeleteOutcome, Entry, ListedKey, Page, Position, Store, WriteFailure};
 
 /// The maker of a request.
 #[derive(Clone)]
@@ -135,8 +135,34 @@ impl Store for Client {
         })
     }
 
+    async fn delete_batch(&self, keys: &[ListedKey]) -> Vec<DeleteOutcome> {
+        let operations = keys.iter().map(|ListedKey { key, etag }| BatchOperation::Delete {
+            key: key_text::encode(key),
+            if_match: Some(etag.clone()),
+            operation: None,
+        });
+        let request = BatchRequest { operations: operations.collect() };
+
+        let outcome = match self.batch_results(&request, Options::default()).await {
+            Ok(BatchResponse { results }) if results.len() == keys.len() => {
+                return results.iter().map(to_delete_outcome).collect();
+            }
+            Err(error) if error.outcome() == Outcome::NotApplied => DeleteOutcome::NotApplied,
+            _ => DeleteOutcome::Unknown,
+        };
+        vec![outcome; keys.len()]
+    }
+
     async fn pause(&self, duration: Duration) {
         clock::sleep(duration).await;
+    }
+}
+
+fn to_delete_outcome(result: &BatchResult) -> DeleteOutcome {
+    match &result.problem {
+        None if (200..300).contains(&result.status) => DeleteOutcome::Deleted,
+        Some(problem) if problem.outcome == Outcome::NotApplied => DeleteOutcome::NotApplied,
+        _ => DeleteOutcome::Unknown,
     }
 }
 

@@ -37,6 +37,8 @@ pub(crate) const MAX_LISTING_BYTES: usize = 16 << 20;
 pub(crate) const MAX_CONCURRENT_LISTINGS: usize = 16;
 /// The calls that one request makes at a time, to read sessions or to delete keys.
 pub(crate) const CALLS_PER_REQUEST: usize = 16;
+/// The batches that a recursive delete sends at a time. If all fail, their keys still fit [`MAX_UNSETTLED_WRITES`].
+pub(crate) const BATCHES_PER_REQUEST: usize = 5;
 
 /// Each watch takes a connection to a node, which allows 2048 watchers in all.
 pub(crate) const MAX_WATCHES: usize = 1024;

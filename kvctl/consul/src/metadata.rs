@@ -62,6 +62,11 @@ impl SessionPrefix {
         format!("{}{CLAIMS}{}", self.0, URL_SAFE_NO_PAD.encode(Sha256::digest(key))).into_bytes()
     }
 
+    /// Returns the prefix of all [`ClaimRecord`]s.
+    pub(crate) fn claims_prefix(&self) -> Vec<u8> {
+        format!("{}{CLAIMS}", self.0).into_bytes()
+    }
+
     pub(crate) fn as_str(&self) -> &str {
         &self.0
     }

@@ -69,6 +69,21 @@ impl From<WriteFailure> for Failure {
     }
 }
 
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ListedKey {
+    pub(crate) key: Vec<u8>,
+    pub(crate) etag: String,
+}
+
+/// The outcome of one delete of a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DeleteOutcome {
+    Deleted,
+    NotApplied,
+    /// It may have been applied, or may still be while the key has its ETag.
+    Unknown,
+}
+
 pub(crate) trait Store: Clone + Send + Sync + 'static {
     fn get(&self, key: &[u8]) -> impl Future<Output = Result<Option<Entry>, Failure>> + Send;
 
@@ -88,6 +103,9 @@ pub(crate) trait Store: Clone + Send + Sync + 'static {
         precondition: &Precondition,
         change: Change,
     ) -> impl Future<Output = Result<Option<String>, WriteFailure>> + Send;
+
+    /// Deletes each key if it still has its ETag, in one request without retries. Returns an outcome for each key.
+    fn delete_batch(&self, keys: &[ListedKey]) -> impl Future<Output = Vec<DeleteOutcome>> + Send;
 
     fn pause(&self, duration: Duration) -> impl Future<Output = ()> + Send;
 }

@@ -4,7 +4,7 @@
 //! key. The client would then remove the holder. A listing with locks therefore has a second pass, which brings the
 //! claimed keys up to date. None of them is then older than any other key, and a busy key never repeats the listing.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use kvnode_runtime::clock;
 
@@ -17,10 +17,10 @@ use crate::store::{Entry, Position, Store};
 
 /// The result of the first pass.
 #[derive(Default)]
-struct Listing {
-    keys: Vec<VisibleKey>,
+pub(super) struct Listing {
+    pub(super) keys: Vec<VisibleKey>,
     /// The ETags of the keys with a claim, including hidden ones.
-    claimed: HashMap<Vec<u8>, String>,
+    pub(super) claimed: HashMap<Vec<u8>, String>,
     /// Whether each common prefix has only its first key here, because there are too many keys.
     is_abridged: bool,
 }
@@ -51,7 +51,7 @@ impl<S: Store> Engine<S> {
         let subject = Fingerprint::of([b"prefix", prefix, detail.separator()]);
         let start = self.indexes.lock().begin_listing(subject);
 
-        let mut listing = self.first_pass(store, prefix, detail).await?;
+        let mut listing = self.first_pass(store, prefix, detail, |_| {}).await?;
         if !listing.claimed.is_empty() && !listing.is_abridged && !self.skips(Safeguard::RepeatListings) {
             self.second_pass(store, prefix, &mut listing).await?;
         }
@@ -61,25 +61,14 @@ impl<S: Store> Engine<S> {
         Ok(Snapshot { keys: listing.keys, index: own.index, is_overtaken: own.is_overtaken, ..Snapshot::default() })
     }
 
-    /// Returns the keys that a recursive delete must remove, including those that an ended session hides.
-    ///
-    /// Without any key, no delete follows that the store could refuse, so this refuses a token that may not write.
-    pub(crate) async fn keys_to_delete(&self, store: &S, prefix: &[u8]) -> Result<BTreeSet<Vec<u8>>, Failure> {
-        let _slot = self.listing_slots.acquire().await;
-        let detail = Detail::Names { separator: String::new() };
-        self.settle(store, &super::Subject::Prefix { prefix: prefix.to_vec(), detail: detail.clone() }).await?;
-
-        let Listing { keys, claimed, .. } = self.first_pass(store, prefix, &detail).await?;
-        let keys: BTreeSet<_> = keys.into_iter().map(|key| key.key).chain(claimed.into_keys()).collect();
-        if keys.is_empty() {
-            // The check changes nothing, so any key under the prefix will do. An empty prefix is not a valid key.
-            let key_under_prefix = if prefix.is_empty() { b"-" } else { prefix };
-            self.check_may_write(store, key_under_prefix).await?;
-        }
-        Ok(keys)
-    }
-
-    async fn first_pass(&self, store: &S, prefix: &[u8], detail: &Detail) -> Result<Listing, Failure> {
+    /// Reads all pages once, and shows each entry without a claim to `on_unclaimed`.
+    pub(super) async fn first_pass(
+        &self,
+        store: &S,
+        prefix: &[u8],
+        detail: &Detail,
+        mut on_unclaimed: impl FnMut(&Entry),
+    ) -> Result<Listing, Failure> {
         let mut listing = Listing::default();
         let mut pages = Pages::new(prefix, *detail == Detail::Entries);
         loop {
@@ -89,7 +78,9 @@ impl<S: Store> Engine<S> {
 
             let last_key = entries.last().map(|entry| entry.key.clone()).unwrap_or_default();
             for entry in entries {
-                if self.metadata_of(&entry).lock != Lock::Free {
+                if self.metadata_of(&entry).lock == Lock::Free {
+                    on_unclaimed(&entry);
+                } else {
                     listing.claimed.insert(entry.key.clone(), entry.etag.clone());
                 }
                 let Some(state) = self.visible_state_of(store, &entry, &sessions) else { continue };

@@ -2,11 +2,12 @@
 //!
 //! `unsettled` sends writes and fences those of unknown outcome. `sessions` keeps sessions and makes their end final,
 //! `reads` reads keys, `listings` prefixes, and `writes` applies the decisions of `transaction`. `claims` keeps locks
-//! through native writes, and `sweeper` removes the keys of ended sessions.
+//! through native writes, `deletes` deletes prefixes, and `sweeper` removes the keys of ended sessions.
 //!
 //! An operation starts again after each conflict, so its caller must set a deadline. It may be dropped at any point.
 
 mod claims;
+mod deletes;
 mod listings;
 mod reads;
 mod sessions;
@@ -22,6 +23,7 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+pub(crate) use self::deletes::KeysToDelete;
 pub(crate) use self::reads::{Detail, Snapshot, Subject, VisibleKey};
 use self::sweeper::KeyToSweep;
 use self::unsettled::UnsettledWrites;

@@ -107,7 +107,7 @@ fn sessions_are_not_keys() {
     assert!(is_denied(&proxy.get(&key)));
     assert!(all_writes(id).iter().all(|write| is_denied(&proxy.write(&key, write))));
     assert_eq!(run(proxy.engine.read(&store, &prefix(""))).unwrap().keys.len(), 1);
-    assert_eq!(run(proxy.engine.keys_to_delete(&store, b"app/")), Ok([b"app/lock".to_vec()].into()));
+    assert_eq!(run(proxy.engine.keys_to_delete(&store, b"app/")).unwrap().others, [b"app/lock".to_vec()].into());
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::engine::{Detail, Engine, Safeguard, Snapshot, Subject};
 use crate::failure::{Denial, Failure};
 use crate::rules::{PutAction, Write};
 use crate::session::{Behavior, SessionId, SessionSettings};
-use crate::store::{Change, Entry, Page, Position, Store, WriteFailure};
+use crate::store::{Change, DeleteOutcome, Entry, ListedKey, Page, Position, Store, WriteFailure};
 
 pub(super) const SESSIONS: &str = "app/sessions/";
 pub(super) const TTL: Duration = Duration::from_secs(10);
@@ -253,6 +253,17 @@ impl Store for FakeStore {
         }
         let_others_run().await;
         result
+    }
+
+    async fn delete_batch(&self, keys: &[ListedKey]) -> Vec<DeleteOutcome> {
+        let deletes = keys.iter().map(|ListedKey { key, etag }| async move {
+            match self.write(key, &Precondition::Is(etag.clone()), Change::Delete).await {
+                Ok(Some(_)) => DeleteOutcome::Deleted,
+                Ok(None) | Err(WriteFailure::NotApplied(_)) => DeleteOutcome::NotApplied,
+                Err(WriteFailure::Unknown(_)) => DeleteOutcome::Unknown,
+            }
+        });
+        futures_util::future::join_all(deletes).await
     }
 
     async fn pause(&self, duration: Duration) {

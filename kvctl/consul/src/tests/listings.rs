@@ -82,7 +82,8 @@ fn hidden_keys_do_not_count_against_the_limit() {
     fill(&store, "k/shown", 2, "a/b");
 
     assert_eq!(run(proxy.engine.read(&store, &prefix("k/"))).unwrap().keys.len(), 2);
-    assert_eq!(run(proxy.engine.keys_to_delete(&store, b"k/")).unwrap().len(), MAX_LISTING_KEYS + 3);
+    let to_delete = run(proxy.engine.keys_to_delete(&store, b"k/")).unwrap();
+    assert_eq!(to_delete.unclaimed.len() + to_delete.others.len(), MAX_LISTING_KEYS + 3);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod access;
 mod claims;
+mod deletes;
 mod diagnosis;
 mod fake;
 mod formats;

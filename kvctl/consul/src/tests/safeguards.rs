@@ -73,7 +73,7 @@ fn late_create_cases(skipped: Option<Safeguard>) -> Vec<bool> {
         |proxy, _| proxy.get("key").unwrap().keys.is_empty(),
         |proxy, store| run(proxy.engine.read(&store.read_only(), &prefix("k"))).unwrap().keys.is_empty(),
         |proxy, store| run(proxy.engine.write(store, b"key", &Write::Delete { cas: None })).unwrap(),
-        |proxy, store| run(proxy.engine.keys_to_delete(store, b"k")).unwrap().is_empty(),
+        |proxy, store| run(proxy.engine.keys_to_delete(store, b"k")).unwrap().others.is_empty(),
     ];
     let appears = |(fault, sees_absence): (WriteFault, fn(&Proxy, &FakeStore) -> bool)| {
         let store = FakeStore::default();
