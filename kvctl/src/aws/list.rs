@@ -9,7 +9,7 @@ use infra::topology::ClusterName;
 
 use super::account::connection;
 use super::account::failure::{self, CommandStage};
-use super::target::state_dirs::{AwsClusterDir, AwsClusterDirs};
+use super::definition::state_dirs::{AwsClusterDir, AwsClusterDirs};
 use crate::context::Contexts;
 use crate::error::CommandError;
 use crate::lifecycle::listing::ListedCluster;

@@ -1,6 +1,6 @@
 //! Clusters in AWS. Start at `command`, which selects the engine, and at `up` and `down`.
 //!
-//! Each module imports only those before it: `target`, `control`, `terraform`, `account`, `state`, `nodes`,
+//! Each module imports only those before it: `definition`, `control`, `terraform`, `account`, `state`, `nodes`,
 //! `resources`, `change`, `observation`, `safeguards`, `engine`, `status`, `verify`, and then the commands. Planning is
 //! in `infra`. An item that is exported here needs a counterpart in `without_sdk.rs`.
 
@@ -9,6 +9,7 @@ mod change;
 mod command;
 mod control;
 mod declared;
+pub(crate) mod definition;
 mod down;
 mod engine;
 mod list;
@@ -19,7 +20,6 @@ mod rolling_restart;
 mod safeguards;
 mod state;
 mod status;
-pub(crate) mod target;
 mod terraform;
 mod up;
 mod verify;

@@ -8,9 +8,9 @@ use infra::topology::NodeName;
 
 use super::account::connection::{AwsTarget, resolve};
 use super::account::daemon_record;
+use super::definition::saved_spec_file;
 use super::nodes::roll_driver::find_instances;
 use super::state::{self, AwsCommand, SecretUse, Transaction, in_transaction};
-use super::target::saved_spec_file;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::node_settings::{SettingsProvider, SettingsRollout};

@@ -2,7 +2,7 @@
 //!
 //! Every operation fails with the advice to build with AWS. Listing finds no cluster, and no tunnel is opened.
 
-pub(crate) mod target;
+pub(crate) mod definition;
 
 use std::convert::Infallible;
 use std::marker::PhantomData;
@@ -13,7 +13,7 @@ use infra::verify::exposure::inventory::Inventory;
 use infra::verify::snapshot::{Snapshot, UnseenQuery};
 use kvnode_api::tokens::TokenListDocument;
 
-use crate::aws::target::AwsTarget;
+use crate::aws::definition::AwsTarget;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::health::check::{DataCheck, DoctorCheck};

@@ -21,7 +21,7 @@ use super::files;
 use super::options::VerifyOptions;
 use super::source::{VerifyObservation, VerifySubject};
 use super::{desired, output};
-use crate::aws::target as aws_target;
+use crate::aws::definition as aws_definition;
 use crate::aws::{AwsCommand, DriftRepairer, SecretUse, in_transaction};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -53,7 +53,7 @@ struct FixEvaluation {
 /// The state of one `verify --fix` run.
 struct FixRun<'a> {
     session: &'a Session,
-    target: &'a aws_target::AwsTarget,
+    target: &'a aws_definition::AwsTarget,
     subject: &'a VerifySubject,
     rules: &'a AcceptanceRules,
     repairer: DriftRepairer<'a>,
@@ -153,7 +153,7 @@ async fn revert(command: AwsCommand<'_>, path: &Path, undo: UndoLog) -> Result<E
     Ok(Exit::Ok)
 }
 
-fn require_live_cluster(subject: &VerifySubject) -> Result<&aws_target::AwsTarget, CommandError> {
+fn require_live_cluster(subject: &VerifySubject) -> Result<&aws_definition::AwsTarget, CommandError> {
     subject.live_network().ok_or_else(|| {
         CommandError::usage("only a live cluster in AWS can be fixed")
             .hint("omit --from, or add --provider aws; to repair a local cluster: kvctl cluster up")
@@ -201,7 +201,7 @@ fn refuse_foreign(plan: &Plan) -> Result<(), CommandError> {
 }
 
 /// Returns the default undo file: a timestamped name in the cluster's directory.
-fn default_undo_file(target: &aws_target::AwsTarget, taken: &str) -> PathBuf {
+fn default_undo_file(target: &aws_definition::AwsTarget, taken: &str) -> PathBuf {
     let moment: String = taken.chars().filter(char::is_ascii_alphanumeric).collect();
     target.dir.root().join(format!("undo-{moment}.json"))
 }
@@ -358,6 +358,6 @@ fn stopped_error(why: &str, undo_file: &Path) -> CommandError {
 }
 
 /// Returns the account in which the cluster was created, if recorded.
-fn recorded_account(target: &aws_target::AwsTarget) -> Option<&str> {
+fn recorded_account(target: &aws_definition::AwsTarget) -> Option<&str> {
     target.pinned.as_ref().map(|place| place.account.as_str())
 }

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::options::{Input, VerifyOptions};
 use super::{desired, output, passed};
-use crate::aws::target as aws_target;
+use crate::aws::definition as aws_definition;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::lifecycle::request::ClusterRequest;
@@ -80,7 +80,7 @@ pub(super) fn show_specification(
             .hint("use -o table, json or markdown"));
     }
 
-    let network = aws_target::resolve(session, request)?.network;
+    let network = aws_definition::resolve(session, request)?.network;
     let desired = desired::resources_without_snapshot(&network);
     let snapshot = Snapshot::as_specified(network.cluster(), &desired);
     let specified = ObservedNetwork { network: &network, desired: &desired, snapshot: &snapshot, sensitive: &[] };

@@ -23,7 +23,7 @@ use super::input::{self, check_source, terraform_read_error};
 use super::options::{Input, VerifyOptions};
 use super::{desired, machine};
 use crate::advice::quote_path;
-use crate::aws::{self, target as aws_target};
+use crate::aws::{self, definition as aws_definition};
 use crate::error::CommandError;
 use crate::lifecycle::request::ClusterRequest;
 use crate::local::load_existing;
@@ -42,7 +42,7 @@ pub(super) struct VerifySubject {
 }
 
 enum VerifyTarget {
-    Network(Box<aws_target::AwsTarget>),
+    Network(Box<aws_definition::AwsTarget>),
     Local {
         folder: ClusterDir,
         saved: Box<LocalClusterState>,
@@ -172,7 +172,7 @@ fn resolve_local_target(
 }
 
 fn resolve_network_target(session: &Session, request: &ClusterRequest) -> Result<VerifyTarget, CommandError> {
-    let target = aws_target::resolve(session, request)?;
+    let target = aws_definition::resolve(session, request)?;
     if !target.network.is_placed() {
         let message = format!("the addresses of {} in its VPC are not known on this machine", target.name);
         return Err(CommandError::usage(message)
@@ -236,7 +236,7 @@ impl VerifySubject {
 
     /// Returns the target if the input is a live AWS cluster.
     #[cfg(feature = "aws")]
-    pub(super) fn live_network(&self) -> Option<&aws_target::AwsTarget> {
+    pub(super) fn live_network(&self) -> Option<&aws_definition::AwsTarget> {
         match (&self.cluster, &self.from) {
             (VerifyTarget::Network(target), Input::Live) => Some(target),
             _ => None,
@@ -278,7 +278,7 @@ impl VerifySubject {
     async fn observe_network(
         &self,
         session: &Session,
-        target: &aws_target::AwsTarget,
+        target: &aws_definition::AwsTarget,
     ) -> Result<VerifyObservation, CommandError> {
         match &self.from {
             // `Local` never gets here, because it selects a local cluster.
@@ -356,7 +356,7 @@ fn load_snapshot(path: &Path) -> Result<Snapshot, CommandError> {
 }
 
 /// Pairs a snapshot with the resources that the target should have.
-fn observe_snapshot(target: &aws_target::AwsTarget, snapshot: Snapshot) -> VerifyObservation {
+fn observe_snapshot(target: &aws_definition::AwsTarget, snapshot: Snapshot) -> VerifyObservation {
     let account = target.pinned.as_ref().map(|location| location.account.as_str());
     let desired = desired::resources_for_snapshot(&target.network_for(&snapshot.observed), account, &snapshot);
     VerifyObservation::from_snapshot(snapshot, desired)
@@ -365,7 +365,7 @@ fn observe_snapshot(target: &aws_target::AwsTarget, snapshot: Snapshot) -> Verif
 async fn observe_terraform_file(
     session: &Session,
     path: &Path,
-    target: &aws_target::AwsTarget,
+    target: &aws_definition::AwsTarget,
     expected: &SnapshotSource,
 ) -> Result<VerifyObservation, CommandError> {
     let text = input::read_terraform(session, path, &input::configuration_dirs(path, None)).await?;

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::daemon_record::{load, recorded_digest, recorded_kvctl_digest};
 use super::failure::{self, CommandStage};
-use crate::aws::target::AwsTarget;
+use crate::aws::definition::AwsTarget;
 use crate::error::CommandError;
 use crate::nodes::daemon;
 use crate::session::Session;

@@ -1,6 +1,6 @@
 //! Connects to the account of a cluster, computes its desired resources, and records it in the state directory.
 //!
-//! `aws::target` selects the cluster. Existing resources are never cached.
+//! `aws::definition` selects the cluster. Existing resources are never cached.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::binaries::{self, BinarySelector, HashedBinary, RecordedPrograms};
 use super::failure::{self, CommandStage};
 use super::state_dir;
 use crate::aws::control::material::{self, ClusterDirMaterial};
-use crate::aws::target::{read_network, saved_spec_file};
+use crate::aws::definition::{read_network, saved_spec_file};
 use crate::context::{AwsEngine, AwsLocation, ClusterContext, Contexts};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -31,7 +31,7 @@ use crate::session::Session;
 use crate::state::{self, ClusterDir, secrets};
 use crate::tools::digest;
 
-pub(crate) use crate::aws::target::{AwsTarget, resolve};
+pub(crate) use crate::aws::definition::{AwsTarget, resolve};
 
 /// The file that holds the time when nodes were last retired.
 pub(crate) const RETIRED_FILE: &str = "retired";

@@ -13,7 +13,7 @@ use infra::user_data;
 use infra::user_data::scripts::JobDigests;
 
 use super::state_dir::save_json;
-use crate::aws::target::{AwsTarget, MAX_SETTINGS_BYTES, NODE_SETTINGS_FILE};
+use crate::aws::definition::{AwsTarget, MAX_SETTINGS_BYTES, NODE_SETTINGS_FILE};
 use crate::error::CommandError;
 use crate::lifecycle::node_settings::RecordedSettings;
 use crate::nodes::node_settings;

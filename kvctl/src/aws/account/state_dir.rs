@@ -1,7 +1,7 @@
 //! Records the account and region in a cluster's state directory, and copies in the secrets that kvctl 0.1 stored
 //! elsewhere.
 //!
-//! `target::state_dirs` chooses the directory.
+//! `definition::state_dirs` chooses the directory.
 
 use std::error::Error;
 use std::fs;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use certificates::write_private;
 use serde::Serialize;
 
-use crate::aws::target::state_dirs::AwsClusterDir;
+use crate::aws::definition::state_dirs::AwsClusterDir;
 use crate::context::AwsLocation;
 use crate::error::CommandError;
 use crate::state::ClusterDir;

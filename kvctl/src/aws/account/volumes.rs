@@ -12,7 +12,7 @@ use infra::topology::NodeName;
 
 use super::daemon_record;
 use super::state_dir::save_json;
-use crate::aws::target::AwsTarget;
+use crate::aws::definition::AwsTarget;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
 use crate::session::Session;

@@ -11,7 +11,7 @@ use crate::aws::account::daemon_record;
 use crate::aws::account::failure::{self, CommandStage};
 use crate::aws::control::instances;
 use crate::aws::control::roll::{AwsRollDriver, AwsRollTarget};
-use crate::aws::target::{MAX_SETTINGS_BYTES, saved_spec_file};
+use crate::aws::definition::{MAX_SETTINGS_BYTES, saved_spec_file};
 use crate::error::CommandError;
 use crate::roll::change::RollChange;
 use crate::roll::settings::SettingsPlan;

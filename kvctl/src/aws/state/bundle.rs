@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::record::StateFiles;
 use crate::aws::account::connection::RETIRED_FILE;
-use crate::aws::target::NODE_SETTINGS_FILE;
+use crate::aws::definition::NODE_SETTINGS_FILE;
 use crate::context::AwsEngine;
 use crate::error::CommandError;
 use crate::state::aws::{DAEMON_FILE, JOBS_PENDING_FILE, TRANSITION_FILE, UNDELIVERED_FILE};

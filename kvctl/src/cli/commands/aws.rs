@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use infra::desired::{MAX_POLICY_LENGTH, PolicyPart, writes_unbounded_roles};
 
-use crate::aws::target as aws_target;
+use crate::aws::definition as aws_definition;
 use crate::cluster::dispatch::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -90,10 +90,10 @@ pub struct PolicyArgs {
 /// The cluster is not known, or the file cannot be read.
 pub(crate) fn run(session: &Session, target: &Target, command: &Command) -> Result<Exit, CommandError> {
     let Command::Policy(args) = command;
-    let target = aws_target::resolve(session, &target.request)?;
+    let target = aws_definition::resolve(session, &target.request)?;
     let policy = match args.role {
-        Some(IamRoleArg::Nodes) => target.role_policy(aws_target::IamRole::Nodes, args.trust)?,
-        Some(IamRoleArg::FlowLogs) => target.role_policy(aws_target::IamRole::FlowLogs, args.trust)?,
+        Some(IamRoleArg::Nodes) => target.role_policy(aws_definition::IamRole::Nodes, args.trust)?,
+        Some(IamRoleArg::FlowLogs) => target.role_policy(aws_definition::IamRole::FlowLogs, args.trust)?,
         None => operator_policy(session, &target, args),
     };
     match session.settings.output {
@@ -104,7 +104,7 @@ pub(crate) fn run(session: &Session, target: &Target, command: &Command) -> Resu
 }
 
 /// Returns the operator's policy, and says on standard error what to know before attaching it.
-fn operator_policy(session: &Session, target: &aws_target::AwsTarget, args: &PolicyArgs) -> serde_json::Value {
+fn operator_policy(session: &Session, target: &aws_definition::AwsTarget, args: &PolicyArgs) -> serde_json::Value {
     let part = args.part.map(PolicyPart::from);
     let policy = target.operator_policy(part, args.shared);
 

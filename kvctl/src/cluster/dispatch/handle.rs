@@ -11,7 +11,7 @@ use kvnode_runtime::clock;
 
 use super::arguments::ClusterArguments;
 use super::target::Target;
-use crate::aws::target as aws_target;
+use crate::aws::definition as aws_definition;
 use crate::aws::{self, AwsCommand, CredentialDelivery, SecretUse};
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -35,7 +35,7 @@ use crate::{hosts, local};
 /// The longest that a silent node or agent may delay a change, which may be the revocation of a leaked token.
 const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-type ResolveNetwork = fn(&Session, &ClusterRequest) -> Result<aws_target::AwsTarget, CommandError>;
+type ResolveNetwork = fn(&Session, &ClusterRequest) -> Result<aws_definition::AwsTarget, CommandError>;
 
 /// A node of any provider.
 pub(crate) struct ClusterNode {
@@ -55,7 +55,7 @@ impl ClusterNode {
 pub(crate) enum ClusterHandle {
     Local(ClusterDir, Box<Topology>),
     Hosts(Box<hosts::HostsTarget>),
-    Aws(Box<aws_target::AwsTarget>),
+    Aws(Box<aws_definition::AwsTarget>),
 }
 
 /// A cluster whose directory a command may change; see [`ClusterHandle::with_sync`].
@@ -94,7 +94,7 @@ impl ClusterHandle {
     /// # Errors
     /// There is none, or it is known only by its API.
     pub(crate) fn recorded(session: &Session, target: &Target) -> Result<Self, CommandError> {
-        Self::resolve(session, target, aws_target::resolve)
+        Self::resolve(session, target, aws_definition::resolve)
     }
 
     /// Like [`Self::recorded`], for the cluster that the session's clients call.

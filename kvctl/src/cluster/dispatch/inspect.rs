@@ -10,7 +10,7 @@ use infra::spec::Specification;
 use infra::topology::Topology;
 
 use super::target::Target;
-use crate::aws::{self, target as aws_target};
+use crate::aws::{self, definition as aws_definition};
 use crate::error::CommandError;
 use crate::lifecycle::layout::Provider;
 use crate::lifecycle::unfinished::Unfinished;
@@ -47,7 +47,7 @@ pub(super) fn inspect(session: &Session, target: &Target) -> Result<InspectedClu
             InspectedCluster { label: target.dir.cluster().to_string(), dir: target.dir, desired }
         }
         Provider::Aws => {
-            let target = aws_target::resolve(session, request)?;
+            let target = aws_definition::resolve(session, request)?;
             // All subnet blocks are made explicit where possible, so that a file compares equal to its saved form.
             let settled = Network::parse_with(target.network.settled_draft(), target.network.existing().clone());
             let desired = Specification::Aws(Box::new(settled.unwrap_or(target.network)));

@@ -6,7 +6,7 @@ use infra::network::{Network, NetworkSpec};
 use infra::spec::Specification;
 
 use super::arguments::ClusterArguments;
-use crate::aws::target::state_dirs::AwsClusterDirs;
+use crate::aws::definition::state_dirs::AwsClusterDirs;
 pub(super) use crate::context::selection::TargetSource;
 use crate::context::selection::{
     AwsLabels, DescribedCluster, Effect, ProviderScope, Selection, SelectionInput, select,

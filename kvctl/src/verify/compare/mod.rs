@@ -12,7 +12,7 @@ use infra::network::Network;
 
 use self::source::ComparisonInput;
 use crate::aws;
-use crate::aws::target::AwsTarget;
+use crate::aws::definition::AwsTarget;
 use crate::error::CommandError;
 use crate::session::Session;
 

@@ -99,7 +99,7 @@ const KVCTL: ImportRules = &[
         &[
             "advice",
             // It reads a specification without calling AWS. All other work of a provider goes through `cluster`.
-            "aws::target",
+            "aws::definition",
             "bench",
             "cluster",
             "context",
@@ -160,21 +160,21 @@ const CLUSTER: ImportRules = &[
 
 /// The modules of `aws` from the lowest to the highest.
 const AWS: ImportRules = &[
-    ("target", &[]),
-    ("without_sdk", &["target"]),
+    ("definition", &[]),
+    ("without_sdk", &["definition"]),
     ("control", &[]),
     ("terraform", &[]),
-    ("account", &["target", "control"]),
-    ("state", &["target", "control", "account"]),
-    ("nodes", &["target", "control", "account", "state"]),
+    ("account", &["definition", "control"]),
+    ("state", &["definition", "control", "account"]),
+    ("nodes", &["definition", "control", "account", "state"]),
     ("resources", &["control", "account", "state", "nodes"]),
-    ("change", &["target", "control", "account", "state", "nodes", "resources"]),
-    ("observation", &["target", "account", "state", "nodes", "resources", "change"]),
+    ("change", &["definition", "control", "account", "state", "nodes", "resources"]),
+    ("observation", &["definition", "account", "state", "nodes", "resources", "change"]),
     ("safeguards", &["account", "state", "nodes", "resources"]),
     (
         "engine",
         &[
-            "target",
+            "definition",
             "control",
             "terraform",
             "account",
@@ -188,15 +188,15 @@ const AWS: ImportRules = &[
     ),
     ("status", &["account", "state", "nodes", "resources", "safeguards"]),
     ("verify", &["account", "state", "resources", "safeguards"]),
-    ("list", &["target", "account"]),
+    ("list", &["definition", "account"]),
     ("declared", &["control", "account", "state"]),
-    ("rolling_restart", &["target", "account", "state", "nodes"]),
+    ("rolling_restart", &["definition", "account", "state", "nodes"]),
     (
         "up",
         &["account", "state", "nodes", "resources", "change", "observation", "safeguards", "engine", "rolling_restart"],
     ),
     ("down", &["account", "state", "resources", "engine"]),
-    ("command", &["target", "account", "state", "engine", "status", "up", "down"]),
+    ("command", &["definition", "account", "state", "engine", "status", "up", "down"]),
     ("mod", &["*"]),
 ];
 

@@ -16,8 +16,8 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::failure;
+use crate::aws::definition::AwsTarget;
 use crate::aws::nodes::prometheus;
-use crate::aws::target::AwsTarget;
 use crate::aws::terraform::{Error, PlanMode, RunControl, TerraformBinary, TerraformWorkspace};
 use crate::error::CommandError;
 use crate::session::Session;

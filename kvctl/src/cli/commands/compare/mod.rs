@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use infra::comparison::ComparisonOutcome;
 
-use crate::aws::target as aws_target;
+use crate::aws::definition as aws_definition;
 use crate::cluster::dispatch::Target;
 use crate::error::CommandError;
 use crate::exit_code::Exit;
@@ -63,7 +63,7 @@ async fn observe_and_report(
     target: &Target,
     engines: &CompareEnginesArgs,
 ) -> Result<Exit, CommandError> {
-    let target = aws_target::resolve(session, &target.request)?;
+    let target = aws_definition::resolve(session, &target.request)?;
     // Without files, the first side is the specification and the second is a new Terraform plan.
     let second_side_file = engines.from.as_deref();
     let first_side_file = engines.with.as_deref();
