@@ -38,7 +38,7 @@ readme::
 security_groups::comment_lists_new_openings_and_all_changes
 security_groups::no_format_shows_a_sensitive_address
 cluster::rolling::upgrade_by_zone_fails_no_request
-cluster::keys::backup::
+keys::backup::
 architecture::
 documents::
 examples::every_command_has_an_example_that_parses

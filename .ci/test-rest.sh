@@ -51,7 +51,7 @@ finish_build() {
 # With the AWS SDK, kvctl is another program, so its tests of `make test` run again, except those that start a cluster.
 # infra only gains two modules.
 run_other_tests() {
-    with_sdk="package(kvctl) - (binary(it) & test(/^(cluster|readme)::/))"
+    with_sdk="package(kvctl) - (binary(it) & test(/^(cluster|keys|readme)::/))"
     with_sdk="$with_sdk | package(kvctl-infra) & test(/^(provider::aws|user_data::tokens)::/)"
     sh .ci/nextest.sh run --workspace --locked --filterset "($with_sdk | not ($done_before)) - $kvnode_tests"
 }

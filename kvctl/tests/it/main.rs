@@ -1,12 +1,14 @@
 //! Tests kvctl as a process, with and without a cluster.
 //!
-//! Each test has its own state directory and no terminal. `cluster` starts real daemons, so run `cargo build -p kvnode`
-//! first.
+//! Each test has its own state directory and no terminal. Most modules start real daemons with the fixture in
+//! `cluster::local`, so run `cargo build -p kvnode` first.
 
 mod advice;
 mod cluster;
 mod command;
+mod consul_proxy;
 mod credential_scenarios;
+mod dashboard;
 mod diagram;
 mod documents;
 mod examples;
@@ -14,6 +16,10 @@ mod failures;
 mod foreign_input;
 mod grammar;
 mod hosts;
+mod keys;
+mod library;
+mod lock;
+mod mirror;
 mod plan_rule;
 mod printed_commands;
 mod readme;
@@ -22,4 +28,6 @@ mod spec_file;
 mod streams;
 mod target_cases;
 mod terminal;
+mod terraform_state;
 mod test_runner;
+mod tokens;

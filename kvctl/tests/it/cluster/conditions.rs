@@ -19,7 +19,7 @@ use serde_json::Value;
 use testkit::wait::{self, eventually};
 
 use super::local::LocalTestCluster;
-use super::lock::signal;
+use crate::lock::signal;
 
 /// The timeout for a condition to appear or clear. Work counts as stalled only after 30 seconds.
 const CONDITION_TIMEOUT: Duration = Duration::from_secs(90);

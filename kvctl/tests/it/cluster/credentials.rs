@@ -86,7 +86,7 @@ fn revoke_ends_earlier_tokens_and_copies_even_beside_a_broken_certificate() {
     let local = LocalTestCluster::started();
     local.succeeds("cluster down");
     for (number, name) in ["shop", "shop.previous", "shop.previous.previous", "shop2"].into_iter().enumerate() {
-        let secret = super::tokens::add_line(&local.dir().join("tokens"), name);
+        let secret = crate::tokens::add_line(&local.dir().join("tokens"), name);
         fs::write(local.path(&format!("t{number}")), secret).expect("written");
     }
     let list = fs::read_to_string(local.dir().join("tokens")).expect("readable");

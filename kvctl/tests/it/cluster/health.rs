@@ -14,7 +14,7 @@ use super::local::LocalTestCluster;
 use crate::command::TestHome;
 
 /// Runs kvctl on a pseudo-terminal, types a line, and returns the exit code.
-pub(super) fn on_a_terminal(kvctl: &Command, typed: &str) -> Option<i32> {
+pub(crate) fn on_a_terminal(kvctl: &Command, typed: &str) -> Option<i32> {
     let terminal = nix::pty::openpty(None, None).expect("a pseudo-terminal");
     let stream = || terminal.slave.try_clone().expect("cloned");
     // `top` reads keys only from its controlling terminal, which takes a session of its own.

@@ -10,7 +10,7 @@ use super::local::LocalTestCluster;
 use crate::command::TestHome;
 
 /// Returns a second home directory with copies of the credentials, and the flags that use them.
-pub(super) fn remote_home(local: &LocalTestCluster) -> (TestHome, String) {
+pub(crate) fn remote_home(local: &LocalTestCluster) -> (TestHome, String) {
     let (endpoints, ca_pem, token) = local.credentials();
     let home = TestHome::new();
     fs::write(home.path().join("ca.pem"), ca_pem).expect("written");

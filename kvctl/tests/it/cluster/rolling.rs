@@ -141,7 +141,7 @@ const RELEASED_COMMANDS: [(&str, &str); 17] = [
 
 /// Runs a released kvctl, which must succeed, and returns its standard output.
 #[track_caller]
-pub(super) fn run_released(local: &LocalTestCluster, kvctl: &Path, line: &str) -> String {
+pub(crate) fn run_released(local: &LocalTestCluster, kvctl: &Path, line: &str) -> String {
     let mut command = Command::new(kvctl);
     command.env_clear().env("KVCTL_STATE_DIR", local.path("state")).current_dir(local.path(""));
     let output = command.args(line.split(' ')).output().expect("kvctl runs");

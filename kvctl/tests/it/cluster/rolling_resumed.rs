@@ -10,8 +10,8 @@ use serde_json::Value;
 use testkit::wait::eventually;
 
 use super::local::LocalTestCluster;
-use super::lock::signal;
 use super::rolling_refused::{set_foreign_lease, set_lease};
+use crate::lock::signal;
 
 /// The stages of one node's restart, in order, each as the field and value that identify its event.
 const STAGES: [(&str, &str); 7] = [

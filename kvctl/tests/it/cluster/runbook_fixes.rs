@@ -15,8 +15,8 @@ use testkit::transcript::{self, Step};
 use testkit::wait::{self, eventually};
 
 use super::local::LocalTestCluster;
-use super::lock::signal;
 use crate::documents::repository_root;
+use crate::lock::signal;
 
 /// The time in which a cluster must be healthy after a fix. A node that stalled stays degraded for about a minute.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use testkit::wait::eventually;
 
 use super::local::LocalTestCluster;
-use super::lock::signal;
+use crate::lock::signal;
 
 const NODE_DOWN: &str = "runbooks/node-down.md";
 const QUORUM_LOST: &str = "runbooks/quorum-lost.md";

@@ -12,8 +12,8 @@ use testkit::wait::{self, eventually};
 
 use super::background::{BackgroundKvctl, SIGNALS};
 use super::local::LocalTestCluster;
-use super::lock::signal;
 use super::rolling_refused::set_foreign_lease;
+use crate::lock::signal;
 
 fn start(local: &LocalTestCluster, line: &str) -> BackgroundKvctl {
     spawn(local, local.command(line).stdin(Stdio::piped()))

@@ -80,7 +80,7 @@ fn an_old_state_directory_revives_no_token_and_loses_none() {
     let file = hosts.home.path().join("state/.hosts/prod/tokens");
     hosts.exits(0, "cluster down");
     for name in ["in-file", "deleted"] {
-        fs::write(hosts.home.path().join(name), crate::cluster::tokens::add_line(&file, name)).expect("written");
+        fs::write(hosts.home.path().join(name), crate::tokens::add_line(&file, name)).expect("written");
     }
     hosts.exits(0, "cluster up");
     create("in-cluster");

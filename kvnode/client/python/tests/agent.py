@@ -1,7 +1,7 @@
 """Runs the commands of `test_scenarios` with the Python client: `agent.py blocking|asyncio`.
 
 Each input line is `SECONDS COMMAND KEY NUMBER`, and each reply is `= RESULT`. A command is cancelled after `SECONDS`.
-`kvctl/tests/it/cluster/library/scenarios.rs` does the same with the Rust client.
+`kvctl/tests/it/library/scenarios.rs` does the same with the Rust client.
 """
 
 import asyncio

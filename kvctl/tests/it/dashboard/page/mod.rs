@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use testkit::wait::eventually;
 
 use self::browser::Browser;
-use super::dashboard::DashboardProcess;
-use super::local::LocalTestCluster;
+use crate::cluster::local::LocalTestCluster;
+use crate::dashboard::DashboardProcess;
 
 /// The time within which the dashboard must show a killed node.
 const MAX_DETECTION_TIME: Duration = Duration::from_secs(10);

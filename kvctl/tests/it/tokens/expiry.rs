@@ -2,7 +2,7 @@
 
 use testkit::wait::eventually;
 
-use super::local::LocalTestCluster;
+use crate::cluster::local::LocalTestCluster;
 
 #[test]
 fn the_logs_and_doctor_warn_of_an_expiring_token() {

@@ -5,7 +5,7 @@ use std::fs;
 use age::secrecy::ExposeSecret;
 
 use super::{LocalTestCluster, file_names};
-use crate::cluster::keys::balancer::{self, BalancerMode};
+use crate::keys::balancer::{self, BalancerMode};
 
 /// Runs a backup, and returns its file.
 fn back_up(local: &LocalTestCluster, arguments: &str) -> String {

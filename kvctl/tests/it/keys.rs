@@ -5,7 +5,7 @@
 
 mod backup;
 mod backup_files;
-pub(super) mod balancer;
+pub(crate) mod balancer;
 mod many;
 mod renew;
 mod retries;
@@ -16,7 +16,7 @@ use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::process::{Output, Stdio};
 
-use super::local::LocalTestCluster;
+use crate::cluster::local::LocalTestCluster;
 
 /// Returns every byte value, followed by line and stream terminators.
 fn all_bytes() -> Vec<u8> {

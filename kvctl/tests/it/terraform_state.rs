@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use sha2::{Digest, Sha256};
 use testkit::wait::eventually;
 
-use super::local::LocalTestCluster;
+use crate::cluster::local::LocalTestCluster;
 
 /// Each run adds a resource, and holds the lock until the file `go` exists.
 const MAIN_TF: &str = r#"
@@ -197,7 +197,7 @@ fn restore_brings_back_a_deleted_state_and_moves_no_lock() {
 
 /// Sends `METHOD NAME` to the backend of the first node, which must accept it.
 #[track_caller]
-pub(super) fn request(local: &LocalTestCluster, token: &str, line: &str, body: &[u8]) {
+pub(crate) fn request(local: &LocalTestCluster, token: &str, line: &str, body: &[u8]) {
     let (method, name) = line.split_once(' ').expect("a method and a name");
     std::fs::write(local.path("body"), body).expect("written");
     let mut curl = Command::new("curl");

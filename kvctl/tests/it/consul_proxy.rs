@@ -11,8 +11,8 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use testkit::wait::eventually;
 
-use super::background::BackgroundKvctl;
-use super::local::LocalTestCluster;
+use crate::cluster::background::BackgroundKvctl;
+use crate::cluster::local::LocalTestCluster;
 
 /// Shorter than the interval at which the proxy reads without an event of its watch.
 const TIMEOUT: Duration = Duration::from_secs(20);

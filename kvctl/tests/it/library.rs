@@ -12,8 +12,8 @@ use kvclient::{Client, Config, Lost, Options, Precondition, PutOptions, WriteErr
 use kvnode_runtime::clock;
 use nix::sys::signal::Signal;
 
-use super::local::LocalTestCluster;
-use super::lock::signal;
+use crate::cluster::local::LocalTestCluster;
+use crate::lock::signal;
 
 const TTL: Duration = Duration::from_secs(15);
 

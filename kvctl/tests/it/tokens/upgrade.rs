@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::super::rolling::run_released;
 use super::{LocalTestCluster, add_line, status};
+use crate::cluster::rolling::run_released;
 
 #[test]
 #[ignore = "deep: upgrade"]

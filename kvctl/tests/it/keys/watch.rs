@@ -8,9 +8,9 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use testkit::wait::eventually;
 
-use super::super::local::LocalTestCluster;
-use super::super::lock::signal;
-use super::super::lock_jobs::{await_lines, is_running};
+use crate::cluster::local::LocalTestCluster;
+use crate::lock::jobs::{await_lines, is_running};
+use crate::lock::signal;
 
 /// A `kv watch` process that is killed on drop.
 struct WatchProcess(Child);

@@ -2,6 +2,8 @@
 //!
 //! Requests are written to a raw socket, so that invalid ones can be sent too. `page` uses a real browser.
 
+mod page;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
@@ -12,30 +14,30 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use testkit::wait::eventually;
 
-use super::health::on_a_terminal;
-use super::local::LocalTestCluster;
+use crate::cluster::health::on_a_terminal;
+use crate::cluster::local::LocalTestCluster;
 
 /// Longer than the two seconds for which kvctl waits for nodes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running `kvctl dashboard` process.
-pub(super) struct DashboardProcess {
+struct DashboardProcess {
     child: Child,
     /// The single-use login link.
-    pub(super) link: String,
+    link: String,
 }
 
 impl DashboardProcess {
-    pub(super) fn start(local: &LocalTestCluster) -> Self {
+    fn start(local: &LocalTestCluster) -> Self {
         Self::start_with(local, "")
     }
 
-    pub(super) fn start_with(local: &LocalTestCluster, arguments: &str) -> Self {
+    fn start_with(local: &LocalTestCluster, arguments: &str) -> Self {
         Self::of(&mut local.command(format!("dashboard -o json {arguments}").trim_end()))
     }
 
     /// Starts a `dashboard -o json`.
-    pub(super) fn of(command: &mut Command) -> Self {
+    fn of(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).spawn().expect("kvctl runs");
         let mut line = String::new();
         BufReader::new(child.stdout.take().expect("piped")).read_line(&mut line).expect("it tells its address");
@@ -45,7 +47,7 @@ impl DashboardProcess {
     }
 
     /// Returns the dashboard's base URL, `http://127.0.0.1:PORT`.
-    pub(super) fn address(&self) -> &str {
+    fn address(&self) -> &str {
         self.link.split_once("/?").expect("a link with a secret").0
     }
 

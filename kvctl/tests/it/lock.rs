@@ -1,15 +1,17 @@
 //! `kvctl lock` with real commands, while kvctl is signalled, paused and killed.
 
+pub(crate) mod jobs;
+
 use std::process::{Child, Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use testkit::wait::eventually;
 
-use super::local::LocalTestCluster;
+use crate::cluster::local::LocalTestCluster;
 
 /// Sends a signal. After SIGSTOP, it returns only once the process can no longer react to the test's next step.
-pub(super) fn signal(pid: u32, signal: Signal) {
+pub(crate) fn signal(pid: u32, signal: Signal) {
     kill(Pid::from_raw(pid.cast_signed()), signal).expect("the process exists");
     if signal == Signal::SIGSTOP {
         testkit::process::wait_until_suspended(pid);

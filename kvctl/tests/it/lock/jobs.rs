@@ -8,8 +8,8 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use testkit::wait::eventually;
 
-use super::local::LocalTestCluster;
-use super::lock::signal;
+use crate::cluster::local::LocalTestCluster;
+use crate::lock::signal;
 
 const KVCTL: &str = env!("CARGO_BIN_EXE_kvctl");
 
@@ -62,13 +62,13 @@ impl Drop for GroupLeader {
 
 /// Waits until the file has at least `count` lines, and returns all of them.
 #[track_caller]
-pub(super) fn await_lines(local: &LocalTestCluster, name: &str, count: usize) -> Vec<String> {
+pub(crate) fn await_lines(local: &LocalTestCluster, name: &str, count: usize) -> Vec<String> {
     let read = || std::fs::read_to_string(local.path(name)).unwrap_or_default();
     eventually(&format!("{name} has {count} lines"), || read().matches('\n').count() >= count);
     read().lines().map(str::to_owned).collect()
 }
 
-pub(super) fn is_running(pid: &str) -> bool {
+pub(crate) fn is_running(pid: &str) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
 

@@ -7,8 +7,8 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use testkit::wait::within;
 
-use super::super::background::BackgroundKvctl;
 use super::{Browser, DashboardProcess, LocalTestCluster, open_dashboard};
+use crate::cluster::background::BackgroundKvctl;
 
 const TIMEOUT: Duration = Duration::from_secs(240);
 

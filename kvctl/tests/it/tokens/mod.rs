@@ -1,6 +1,7 @@
 //! Tokens that the cluster keeps, as operators with and without a state directory change them.
 
 mod declared;
+mod expiry;
 mod grants;
 mod random_lives;
 mod upgrade;
@@ -14,8 +15,8 @@ use kvnode_api::tokens::{Role, Token};
 use serde_json::{Value, json};
 use testkit::wait::eventually;
 
-use super::local::LocalTestCluster;
-use super::remote_context::remote_home;
+use crate::cluster::local::LocalTestCluster;
+use crate::cluster::remote_context::remote_home;
 use crate::command::TestHome;
 
 /// An operator whose machine has only a context with an admin token of their own.

@@ -15,9 +15,9 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use testkit::wait;
 
-use super::background::BackgroundKvctl;
-use super::local::LocalTestCluster;
-use super::terraform_state::request;
+use crate::cluster::background::BackgroundKvctl;
+use crate::cluster::local::LocalTestCluster;
+use crate::terraform_state::request;
 
 const MIRROR: &str = "mirror context:local --prefix app/";
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -134,7 +134,7 @@ fn mistakes_stop_the_mirror_before_it_does_harm() {
 
     // A source of the same name that was created again is another source.
     stage.succeeds("-q cluster down local --delete-data --yes");
-    let [api, peer, gossip] = super::local::free_ports();
+    let [api, peer, gossip] = crate::cluster::local::free_ports();
     let ports = format!("--api-port {api} --peer-port {peer} --gossip-port {gossip}");
     stage.succeeds(&format!("-q cluster up local {ports} --zones a --replicas 1 --accept-zone-outage --keep-context"));
     fill_source(&stage, "app/", 1);

@@ -10,8 +10,8 @@ use testkit::wait;
 use super::{
     MIRROR, PATIENCE, assert_ends, await_output, commands_under, fill_source, follow, on_source, signal, spawn,
 };
-use crate::cluster::keys::balancer::{self, BalancerMode};
 use crate::cluster::local::LocalTestCluster;
+use crate::keys::balancer::{self, BalancerMode};
 
 #[test]
 fn cutover_fails_while_the_source_keeps_changing() {
