@@ -25,7 +25,7 @@ pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const MAX_VALUE_BYTES: usize = 1 << 20;
 /// A value in base64, and room for the rest of a transaction.
 pub(crate) const MAX_TRANSACTION_BYTES: usize = MAX_VALUE_BYTES * 3 / 2;
-/// As in Consul.
+/// Half of Consul's 128. All steps are on one key here, so a client needs only a few.
 pub(crate) const MAX_TRANSACTION_STEPS: usize = 64;
 /// A session's name is read with every key that it holds.
 pub(crate) const MAX_SESSION_NAME_BYTES: usize = 1024;

@@ -51,8 +51,7 @@ def test_python_blocks_print_what_their_comments_say(page: str, environment: dic
 def test_shell_blocks_print_what_they_show(environment: dict[str, str]) -> None:
     if not (shutil.which("jq") and shutil.which("curl")):
         leave_out("the tutorial's shell commands need curl and jq")
-    # The later page uses the tutorial's token and shell function.
-    lines = [line for page in ["tutorial.md", "conditional-writes.md"] for line in blocks(page, "").splitlines()]
+    lines = blocks("tutorial.md", "").splitlines()
     script = "\n".join(f"{line[2:]}\necho" for line in lines if line.startswith("$ "))
     printed = subprocess.check_output(["bash", "-ec", script], env=environment, text=True, timeout=PATIENCE)
     assert printed.split() == " ".join(line for line in lines if not line.startswith("$ ")).split()

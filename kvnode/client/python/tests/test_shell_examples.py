@@ -1,4 +1,4 @@
-"""Runs the shell examples of docs/usage, except those that `test_docs` runs.
+"""Runs the shell examples of docs/usage and of the API reference, except those that `test_docs` runs.
 
 A line that starts with `$ ` is a command, which must succeed. The lines below it, if any, are its whole output.
 """
@@ -16,7 +16,7 @@ from nodes import PATIENCE, ROOT, leave_out
 from test_docs import environment  # noqa: F401
 
 USAGE = ROOT / "docs/usage"
-PAGES_OF_TEST_DOCS = ["tutorial.md", "conditional-writes.md"]
+PAGES_OF_TEST_DOCS = ["tutorial.md"]
 
 # What a reader has before starting a page. `watch` runs a command until its effect shows, and then stops it.
 PREPARATION = r"""
@@ -82,6 +82,7 @@ def terraform_configuration(page: Path) -> str:
 
 
 PAGES = [page for page in sorted(USAGE.glob("*.md")) if steps(page) and page.name not in PAGES_OF_TEST_DOCS]
+PAGES.append(ROOT / "docs/reference/api.md")
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
@@ -101,19 +102,20 @@ def test_examples_run_as_printed(page: Path, environment: dict[str, str], tmp_pa
             assert (tmp_path / f"{index}.out").read_text().split() == step.output.split(), step.command
 
 
-def first_block(page: str) -> str:
-    """Returns a page's first example, with the address of the test's cluster."""
-    block = (USAGE / page).read_text().split("```")[1].partition("\n")[2]
+def example(page: str, start: str) -> str:
+    """Returns the page's `sh` block that begins with `start`, with the address of the test's cluster."""
+    blocks = re.findall(r"^```sh\n(.*?)^```$", (USAGE / page).read_text(), re.M | re.S)
+    (block,) = (block for block in blocks if block.startswith(start))
     return re.sub(r"https://[\d.]+:8080", "$URL", block)
 
 
 def test_exported_credentials_replace_the_context(environment: dict[str, str], tmp_path: Path) -> None:  # noqa: F811
     token = "kvctl token create shop --role write --prefix shop/ >shop.token; chmod 600 shop.token"
     use = "HOME=$PWD; kvctl -q kv put shop/stock 10; kvctl kv get shop/stock"
-    assert run([token, first_block("connections.md"), use], environment, tmp_path) == "10"
+    assert run([token, example("tutorial.md", "export "), use], environment, tmp_path) == "10"
 
 
 def test_error_example_shows_a_problem_document(environment: dict[str, str], tmp_path: Path) -> None:  # noqa: F811
-    problem = json.loads(run([first_block("errors.md")], environment, tmp_path))
+    problem = json.loads(run([example("errors.md", "curl ")], environment, tmp_path))
     assert problem["status"] == 401
     assert problem["detail"]
