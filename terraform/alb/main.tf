@@ -13,8 +13,8 @@ locals {
 }
 
 # ACM renews a requested certificate while the load balancer uses it and the validation record exists.
-# An imported certificate's private key is in the state, because the provider has no write-only argument for it. To
-# avoid that, import the certificate yourself and give certificate_arn, as kvctl does.
+# An imported certificate's private key is in the state: the write-only private_key_wo needs provider 6.47, and this
+# module supports 5.100. To avoid that, import the certificate yourself and give certificate_arn, as kvctl does.
 resource "aws_acm_certificate" "lb" {
   for_each = merge(local.certificates, local.requests)
 

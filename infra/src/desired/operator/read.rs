@@ -106,7 +106,7 @@ fn image_parameters(scope: &PolicyScope<'_>) -> Vec<String> {
 }
 
 /// Returns the additional statements that `terraform plan` needs. They expose secrets: Terraform decrypts every SSM
-/// parameter that it refreshes, and its state holds the load balancer's private key.
+/// parameter that it refreshes.
 pub(super) fn terraform_plan(scope: &PolicyScope<'_>) -> Vec<Statement> {
     vec![
         Statement::new("ReadTerraformState", [scope.terraform_object("*")]).allow("s3", "GetObject"),
