@@ -127,7 +127,7 @@ tests:
           - exp_labels: {severity: warning, peer: c1}
             exp_annotations:
               summary: 'the clock of c1 is wrong: it refuses writes with a ttl'
-              runbook: docs/runbooks/wrong-clock.md
+              runbook: docs/operations/health.md#a-clock-is-wrong
 
   # Two zones lost.
   - interval: 1m

@@ -180,7 +180,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the clock of {{ $labels.peer }} is wrong: it refuses writes with a ttl"
-          runbook: docs/runbooks/wrong-clock.md
+          runbook: docs/operations/health.md#a-clock-is-wrong
 
       - alert: KvstoreSlowDisk
         expr: rate(kvnode_log_sync_seconds_total[5m]) / rate(kvnode_log_syncs_total[5m]) > 0.1

@@ -94,10 +94,10 @@ fn slow_node_sends_clients_elsewhere_without_moving_data() {
     let local = cluster_with_a_key();
     let epoch = || local.json(0, "ring show")["ring"]["epoch"].as_u64().expect("an epoch");
     let before = epoch();
-    follow(&local, "slow-node.md", "Fix");
+    follow(&local, "node-down.md", "A slow node");
     eventually("b1 drains", || local.run("cluster status").stdout.contains("b1 is draining"));
     local.succeeds("kv put during drain --consistency all");
-    follow(&local, "slow-node.md", "Afterwards");
+    follow(&local, "node-down.md", "Return the node to service");
     assert_recovers(&local);
     assert_eq!(epoch(), before);
 }
@@ -172,7 +172,7 @@ fn same_node_twice_rebuilds_a_restored_directory() {
     local.run("cluster up");
     eventually("b1 notices", || local.succeeds("logs --node b1 --tail 1000").contains("older copy"));
 
-    follow(&local, "same-node-twice.md", "Fix");
+    follow(&local, "node-down.md", "A copied data directory");
     assert_recovers(&local);
     assert_eq!(local.succeeds("kv get later --consistency all"), "value");
 }
