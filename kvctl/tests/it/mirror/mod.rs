@@ -221,10 +221,7 @@ fn manual_moves_to_a_cluster_with_more_replicas_and_refreshes_dev() {
     let with_names =
         |line: &String| line.replace("context:old", "context:local").replace("--context new", "--context stage");
     let [up, follow_line, finish] = <[_; 3]>::try_from(commands_under("Get more replicas")).expect("three commands");
-    assert_eq!(
-        stage.json(10, &format!("{up} --dry-run --api-port 1100 --peer-port 1200 --gossip-port 1300"))["verdict"],
-        "changes"
-    );
+    assert_eq!(stage.json(10, &format!("{up} --dry-run"))["verdict"], "changes");
 
     let follower = follow(&stage, &with_names(&follow_line).replace(" --follow", ""));
     on_source(&stage, "kv put app/last acknowledged");
