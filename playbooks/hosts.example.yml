@@ -1,4 +1,4 @@
-# An inventory of three hosts in three zones. Copy it and enter your hosts. README.md lists every variable.
+# An inventory of three hosts in three zones. Copy it and enter your hosts. README.md leads to all variables.
 kvnode:
   hosts:
     a1: {ansible_host: 192.0.2.11, kvstore_zone: a}

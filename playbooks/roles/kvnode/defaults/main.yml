@@ -1,5 +1,5 @@
 ---
-# A node's settings, derived from the inventory's kvstore_* variables. playbooks/README.md lists those.
+# A node's settings, derived from the inventory's kvstore_* variables. playbooks/README.md leads to those.
 kvnode_name: "{{ kvstore_node }}"
 kvnode_zone: "{{ kvstore_zone }}"
 kvnode_address: "{{ kvstore_address }}"
