@@ -3,12 +3,14 @@ CARGO ?= cargo
 KVCTL := target/release/kvctl
 # Names the local cluster, because the current context or a variable may select another one.
 LOCAL := local --provider local
+# The two programs that are shipped. The other packages have the simulator and tools for tests.
+SHIPPED := -p kvctl -p kvnode --bins
 # Records that kvctl was built with its AWS commands, so that a later `make up` keeps them.
 WITH_AWS := target/release/with-aws
 # Runs a test script, stops any process that it left behind, and prints how many tests passed, failed or were skipped.
 SUMMARY := bash .ci/summary.sh
 
-.PHONY: up down status help build aws try-aws dist book check test test-all test-rest test-deep test-real-aws verify fix
+.PHONY: up down status help build aws try-aws dist book check test test-changed test-all test-rest test-deep test-real-aws verify fix
 .PHONY: bench bench-backup bench-clients bench-limits bench-peers bench-scale bench-verify
 
 up: build ## build, and start a three-zone cluster on this machine
@@ -24,10 +26,10 @@ help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1|/p' $(firstword $(MAKEFILE_LIST)) | awk -F '|' '{ printf "%-15s%s\n", $$1, $$2 }'
 
 build: ## build kvnode and kvctl, without the AWS SDK unless `make aws` has run before
-	$(CARGO) build --release --locked --bins $(if $(wildcard $(WITH_AWS)),,--no-default-features -p kvctl -p kvnode)
+	$(CARGO) build --release --locked $(SHIPPED) $(if $(wildcard $(WITH_AWS)),,--no-default-features)
 
 aws: ## build kvnode and kvctl with the AWS SDK, which needs 8 GB of memory
-	$(CARGO) build --release --locked --bins
+	$(CARGO) build --release --locked $(SHIPPED)
 	@mkdir -p $(dir $(WITH_AWS)) && touch $(WITH_AWS)
 
 try-aws: $(if $(PROGRAMS),,aws) ## open a shell in which kvctl talks to an emulated AWS; PROGRAMS=DIR skips the build
@@ -44,6 +46,9 @@ check: ## the fast loop: formatting, clippy and the unit tests of `make test`, c
 
 test: ## lints, unit tests, the simulator, and real nodes for each guarantee; needs only Rust and a C compiler
 	$(SUMMARY) sh .ci/test.sh
+
+test-changed: ## the tests that cover what differs from REVISION (default: main); LIST=1 only lists them
+	sh .ci/changed.sh $(if $(LIST),--list) $(or $(REVISION),main)
 
 test-all: test ## `make test`, then `make test-rest`
 	$(MAKE) test-rest

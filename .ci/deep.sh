@@ -1,49 +1,8 @@
 #!/bin/sh
 # `make test-deep`: what takes too long for `make test-all`, by part. Without a word all parts run, one after another; words
-# name parts: `sh .ci/deep.sh machines upgrade`. Minutes are those of two cores, with everything compiled.
+# name parts: `sh .ci/deep.sh machines upgrade`. .ci/parts.txt lists them.
 #
-#   storage     power cuts, kills and flipped bits, many rounds          ~4   kvnode/src/storage
-#   simulation  every engine of infra over hundreds of seeds             ~3   infra/src/apply
-#   repairs     seeded and random defects of the network, and repairs    ~6   infra/src/verify
-#   histories   a minute of kills and pauses, counters raised 1 000 times  6  kvnode/src/node
-#   soak        a minute under load in which nobody may be called dead   ~2   kvnode/protocol/src/membership
-#   kvsim       the daemon simulated: 1 000 seeds, days, 99 nodes       ~12   kvnode
-#   ring        changes of nodes under load and kills, damaged stores    ~8   kvnode/src/node, kvnode/src/server
-#   faults      six minutes under faults, partly with 100 000 keys      ~10   kvnode, whatever orders, stores or moves
-#   churn       sessions, locks and rate limits through a GC cycle       ~4   kvnode/src/node/gc, kvnode/src/storage
-#   resume      backups, changes of nodes and rolls that were broken off   1  kvctl/src/{data,lifecycle,local,roll}
-#   walks       kvctl's advice after random faults: locally, on hosts, in AWS 12 kvctl/src/{aws,hosts,lifecycle,local,roll}
-#   plans       every key of cluster.yaml is planned, saved and applied ~25  kvctl/src/{lifecycle/plan,cluster/change}, `up` of any provider
-#   upgrade     from 0.9.0 and back; its own tests and clients           10   kvnode, kvctl/src/data, wire and stored formats
-#   aws         every drift, every fault, the long emulator tests        30   infra/src/provider/aws
-#   aws-commands  alerts, policies, rolls and screens on the emulator    ~8   kvctl/src/aws, infra/src/provider/aws
-#   terraform   Terraform's engine: up, down, adoption, interruptions   ~33   terraform, infra/src/terraform
-#   terraform-changes  changes and repairs of nodes with it             ~20   the same, and kvctl/src/aws
-#   terraform-services  drift, policies, alerts and other networks with it  ~16  the same
-#   modules     each module, and terraform/ by hand                      11   terraform
-#   opentofu    OpenTofu, and version 6 of the AWS provider                10 terraform, kvctl/src/aws/terraform
-#   differential `verify --changes` against what both tools really apply  ~3   infra/src/verify/{exposure,terraform}
-#   sweep       kvctl killed after every tenth of its calls              ~3   infra/src/apply
-#   mixtures    20 mixtures of faults                                     3   infra/src/apply
-#   machines    user data on machines; hosts are added and replaced     ~27  infra/src/user_data, playbooks, kvctl/src/hosts
-#   hosts       patches, awkward hosts, Debian 13, other Ansible versions ~30 playbooks, kvctl/src/hosts
-#   whole-aws   a cluster's life on machines behind the emulated AWS     43   terraform/nodes, kvctl/src/aws
-#   takeover    a cluster that 0.9.0 created in the emulated AWS        ~12   terraform, kvctl/src/aws
-#   portable    linked on Debian 13, and deployed at 2 Mbit/s (root)       25  kvnode/link, Cargo.lock, infra/src/provider/aws/s3
-#   clients     Go, Node, Java, generated clients; fuzzing; balancers; Prometheus 10 kvnode/src/api, docs/examples/kvstore.*, docs/operations/load-balancers
-#   locks       locks, clients and a web service under faults of nodes      10 kvnode/client, kvnode/src/node/coordinator
-#   consul      Patroni, Terraform, locks under faults; a real Consul (root) 12 kvctl/consul, kvnode/client
-#   mirror      cutovers from etcd, Consul and a cluster under faults    10  kvctl/mirror, kvctl/src/data/mirror
-#   health      conditions, runbooks and odd faults on real nodes (root) 15  kvnode/api/src/health, kvnode/src/node/{status,outcomes}, kvnode/src/command
-#   page        the page at /ui/ in Chromium (Debian's package)            7  kvnode/dashboard, kvctl/src/lifecycle/health/dashboard
-#   fuzz        our parsers under cargo fuzz, a minute each              ~4   kvnode/fuzz, wire, stored and backup formats
-#   dist        `make dist` on a clean machine; the Dockerfile, Compose, DNS 12 .ci/dist, infra/compose, Dockerfile
-#   kubernetes  the Helm chart on a real control plane, under load (root)  35  infra/kubernetes, kvctl/src/kubernetes
-#   arm         the arm64 daemon under qemu-user; a cluster moves to it    12  .ci/dist, dependencies of kvnode
-#   readme      README's first screen with a real release build            7   README.md, Makefile
-#   advisories  security advisories of all dependencies (needs the internet) 1  Cargo.lock
-#
-# Minutes with ~ are estimates. Searches run at a tenth of their size unless KVSTORE_FULL=1, from the seed KVSTORE_SEED.
+# Searches run at a tenth of their size unless KVSTORE_FULL=1, from the seed KVSTORE_SEED.
 # A part runs the tests that are marked `#[ignore = "deep: PART"]`, and larger samples of some others.
 set -eu
 cd "$(dirname "$0")/.."
@@ -189,7 +148,7 @@ if [ "${1:-}" = --part ]; then
     exit
 fi
 
-parts="storage simulation repairs histories soak kvsim ring faults churn resume walks plans upgrade aws aws-commands terraform terraform-changes terraform-services modules opentofu differential sweep mixtures machines hosts whole-aws takeover portable clients locks consul mirror health page fuzz dist kubernetes arm readme advisories"
+parts=$(awk '/^[a-z]/ && $1 !~ /^test/ { printf "%s%s", space, $1; space = " " }' .ci/parts.txt)
 # shellcheck disable=SC2086
 [ "$#" -gt 0 ] || set -- $parts
 # Said now, and not when the part's turn has come after hours.

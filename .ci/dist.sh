@@ -37,14 +37,14 @@ if [ -z "$programs" ]; then
     programs=target/dist-build/dist
     if newer "$(getconf GNU_LIBC_VERSION | cut -d ' ' -f 2)" "$harmless" && install_zig; then
         programs=target/dist-build/$native-unknown-linux-gnu/dist
-        zig_build "$native" --profile dist --target-dir target/dist-build --bins
+        zig_build "$native" --profile dist --target-dir target/dist-build -p kvctl -p kvnode --bins
     else
-        cargo build --profile dist --target-dir target/dist-build --locked --bins
+        cargo build --profile dist --target-dir target/dist-build --locked -p kvctl -p kvnode --bins
     fi
     case ${ARCHITECTURES:-$other} in *"$other"*)
         if install_target "$other" && install_zig; then
             other_programs=target/dist-build/$other-unknown-linux-gnu/dist
-            zig_build "$other" --profile dist --target-dir target/dist-build --bins
+            zig_build "$other" --profile dist --target-dir target/dist-build -p kvctl -p kvnode --bins
         else
             echo "LEFT OUT: the packages for $other (they need a package index, and: rustup target add $other-unknown-linux-gnu)" >&2
             [ "${CI:-}" != true ]

@@ -6,7 +6,7 @@ on:
   workflow_dispatch:
     inputs:
       parts:
-        description: Parts of .ci/deep.sh, separated by spaces. All of them if empty.
+        description: Parts of .ci/parts.txt, separated by spaces. All of them if empty.
         type: string
       full:
         description: Run the searches at their full size, as the weekly run does.
@@ -36,7 +36,7 @@ jobs:
         env:
           PARTS: ${{ inputs.parts }}
         run: |
-          parts=${PARTS:-$(sed -n 's/^parts="\(.*\)"$/\1/p' .ci/deep.sh)}
+          parts=${PARTS:-$(awk '/^[a-z]/ && $1 !~ /^test/ { print $1 }' .ci/parts.txt)}
           echo "parts=$(jq --null-input --compact-output --arg parts "$parts" '$parts | [scan("\\S+")]')" >>"$GITHUB_OUTPUT"
 
   part:

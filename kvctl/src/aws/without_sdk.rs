@@ -35,9 +35,8 @@ use crate::state::restore::RestoreRecord;
 
 /// Returns the error that explains how to build kvctl with AWS support.
 pub(crate) fn unavailable() -> CommandError {
-    CommandError::usage("this build of kvctl has no AWS support").hint(
-        "build it with AWS: make aws, or cargo build --release --locked; it takes some minutes and 8 GB of memory",
-    )
+    CommandError::usage("this build of kvctl has no AWS support")
+        .hint("build it with AWS: make aws; it takes some minutes and 8 GB of memory")
 }
 
 pub(crate) async fn plan(_: &Session, _: &ClusterRequest, _: &UpOptions) -> Result<ClusterPlan, CommandError> {

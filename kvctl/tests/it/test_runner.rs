@@ -105,10 +105,9 @@ fn builds_and_documented_installs_are_locked() {
 /// `.ci/deep.sh` derives a test's name from its file, so the test must be at the top level of that file.
 #[test]
 fn every_ignored_test_belongs_to_a_deep_part() {
-    let script = std::fs::read_to_string(repository_root().join(".ci/deep.sh")).expect("the script");
-    let parts = script.lines().find_map(|line| line.strip_prefix("parts=")).expect("the list of parts");
     let attributes = |part| ["", ", full size"].map(|size| format!("#[ignore = \"deep: {part}{size}\"]"));
-    let valid: Vec<_> = parts.trim_matches('"').split(' ').flat_map(attributes).collect();
+    let deep_parts = parts_with_paths().into_iter().map(|(part, _)| part).filter(|part| !part.starts_with("test"));
+    let valid: Vec<_> = deep_parts.flat_map(attributes).collect();
     let mut found = 0;
     for path in find_files(&repository_root(), "rs") {
         let text = std::fs::read_to_string(&path).expect("a source file");
@@ -121,4 +120,66 @@ fn every_ignored_test_belongs_to_a_deep_part() {
         }
     }
     assert!(found > 50, "only {found} deep tests were found");
+}
+
+fn parts_with_paths() -> Vec<(String, Vec<String>)> {
+    let table = std::fs::read_to_string(repository_root().join(".ci/parts.txt")).expect("the table");
+    let parts = table.split("\n\n").skip(1).map(|part| {
+        let (heading, paths) = part.split_once('\n').expect("a part has two lines");
+        let name = heading.split(' ').next().unwrap_or_default();
+        (name.to_owned(), paths.split_whitespace().map(str::to_owned).collect())
+    });
+    parts.collect()
+}
+
+#[test]
+fn every_path_of_a_part_exists() {
+    let parts = parts_with_paths();
+    assert!(parts.len() > 30, "only {} parts were found", parts.len());
+    for (part, paths) in parts {
+        assert!(!paths.is_empty(), "{part} covers nothing");
+        for path in paths {
+            let path = repository_root().join(path);
+            let siblings = std::fs::read_dir(path.parent().expect("a parent")).into_iter().flatten().flatten();
+            let exists = path.exists() || siblings.into_iter().any(|entry| entry.path().with_extension("") == path);
+            assert!(exists, ".ci/parts.txt: {part} covers {}, which does not exist", path.display());
+        }
+    }
+}
+
+#[test]
+fn changed_files_select_the_parts_that_cover_them() {
+    if !testkit::requires("git") {
+        return;
+    }
+    let setup = r#"git init -q -b main . && mkdir -p .ci bin kvnode/src/storage && cp "$0"/.ci/changed.sh "$0"/.ci/parts.txt .ci &&
+        printf '#!/bin/sh\necho "ran $*"\n' >bin/make && chmod +x bin/make && echo old >kvnode/src/storage/old.rs &&
+        git add . && git -c user.name=test -c user.email=test@example.com commit -qm first"#;
+    let cases = [
+        ("true", ""),
+        ("touch LICENSE", "test"),
+        ("touch README.md", "test, test-deep PARTS=readme"),
+        ("mkdir -p kvctl/mirrored && touch 'kvctl/mirrored/a b'", "test, test-rest"),
+        (
+            "mkdir -p kvctl/src/data && touch kvctl/src/data/mirror.rs",
+            "test, test-rest, test-deep PARTS=resume upgrade mirror",
+        ),
+        (r#"echo '#[ignore = "deep: aws-commands"]' >new.rs"#, "test, test-deep PARTS=aws-commands"),
+        (
+            "git mv kvnode/src/storage/old.rs new.rs",
+            "test, test-rest, test-deep PARTS=storage kvsim faults churn upgrade",
+        ),
+    ];
+    for (change, expected) in cases {
+        let home = TestHome::new();
+        let script = format!("{setup} && {change} && PATH=$PWD/bin:$PATH sh .ci/changed.sh main");
+        let mut shell = Command::new("sh");
+        let output =
+            shell.args(["-c", &script]).arg(repository_root()).current_dir(home.path()).output().expect("sh runs");
+
+        assert!(output.status.success(), "{change}: {output:?}");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let runs: Vec<_> = printed.lines().filter_map(|line| line.trim_end().strip_prefix("ran ")).collect();
+        assert_eq!(runs.join(", "), expected, "{change}");
+    }
 }
