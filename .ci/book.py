@@ -17,7 +17,8 @@ from urllib.parse import unquote, urlsplit
 
 ROOT = Path(__file__).resolve().parent.parent
 SUMMARY = Path("docs/SUMMARY.md")
-ADR_INDEX = Path("docs/adr/README.md")
+# The pages that these indexes list are not in the summary.
+INDEXES = [Path("docs/internals/README.md"), Path("docs/adr/README.md")]
 # Code comes first, so that text in it is not taken for a link.
 CODE_OR_LINK = re.compile(r"(?s:```.*?```)|`[^`]*`|\[(?P<text>[^\[\]]*)\]\((?P<url>[^)\s]+)\)")
 
@@ -51,28 +52,31 @@ def collect_page(page: Path, out: Path) -> None:
     write(out / page, CODE_OR_LINK.sub(follow, (ROOT / page).read_text(encoding="utf-8")))
 
 
-def summary_with_adrs() -> str:
-    """Returns the summary with the ADRs nested below their index, because mdBook renders only listed pages."""
-    index = (ROOT / ADR_INDEX).read_text(encoding="utf-8")
-    records = [line for line in index.splitlines(keepends=True) if line.startswith("- [")]
-    nested = "".join("  " + record.replace("](", "](adr/") for record in records)
+def list_page(link: re.Match[str], listed_in: Path, indent: str, out: Path) -> str:
+    """Collects a listed page, and returns its entry. The pages of an index follow, because mdBook renders only those listed."""
+    page = local_target(listed_in, link["url"]) if link["url"] else None
+    if page is None:
+        return link[0]
+    if not (ROOT / page).is_file():
+        sys.exit(f"{listed_in} lists {page}, which does not exist")
+    collect_page(page, out)
 
-    index_link = "(adr/README.md)\n"
-    return (ROOT / SUMMARY).read_text(encoding="utf-8").replace(index_link, index_link + nested)
+    entries = [f"[{link['text']}]({page})"]
+    if page in INDEXES:
+        lines = (ROOT / page).read_text(encoding="utf-8").splitlines()
+        entries += [list_line(f"{indent}  {line}", page, out) for line in lines if line.lstrip().startswith("- [")]
+    return "\n".join(entries)
+
+
+def list_line(line: str, listed_in: Path, out: Path) -> str:
+    indent = line.removesuffix(line.lstrip())
+    return CODE_OR_LINK.sub(lambda link: list_page(link, listed_in, indent, out), line)
 
 
 def collect(out: Path) -> None:
-    def add_page(link: re.Match[str]) -> str:
-        page = local_target(SUMMARY, link["url"]) if link["url"] else None
-        if page is None:
-            return link[0]
-        if not (ROOT / page).is_file():
-            sys.exit(f"{SUMMARY} lists {page}, which does not exist")
-        collect_page(page, out)
-        return f"[{link['text']}]({page})"
-
     shutil.copytree(ROOT / "docs", out / "docs", ignore=shutil.ignore_patterns("*.md"))
-    write(out / "SUMMARY.md", CODE_OR_LINK.sub(add_page, summary_with_adrs()))
+    lines = (ROOT / SUMMARY).read_text(encoding="utf-8").splitlines()
+    write(out / "SUMMARY.md", "".join(f"{list_line(line, SUMMARY, out)}\n" for line in lines))
 
 
 class RenderedPage(HTMLParser):

@@ -11,7 +11,10 @@ use super::{anchors, extract_links, find_files, link_resolves, load_markdown_fil
 #[test]
 fn summary_lists_every_page_once() {
     let mut listed = extract_links(&read("docs/SUMMARY.md"));
-    // The book takes the ADRs from their index.
+    // The book takes the developer's pages from their own indexes.
+    for link in extract_links(&read("docs/internals/README.md")).iter().filter(|link| !link.ends_with("SUMMARY.md")) {
+        listed.push(link.strip_prefix("../").map_or_else(|| format!("internals/{link}"), str::to_owned));
+    }
     listed.extend(extract_links(&read("docs/adr/README.md")).iter().map(|link| format!("adr/{link}")));
 
     let mut wrong = Vec::new();
@@ -23,7 +26,7 @@ fn summary_lists_every_page_once() {
             wrong.push(format!("{} is listed {count} times", page.display()));
         }
     }
-    assert!(wrong.is_empty(), "correct docs/SUMMARY.md or docs/adr/README.md:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "correct docs/SUMMARY.md, or the README.md beside the page:\n{}", wrong.join("\n"));
 }
 
 #[test]
