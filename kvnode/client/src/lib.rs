@@ -134,6 +134,7 @@ pub struct Client {
     lists_history: Option<bool>,
     /// Whether the requests are those of a restore, which a closed cluster serves.
     is_restoring: bool,
+    restores_without_votes: bool,
     /// Whether the requests keep a lease alive, and so go before the application's.
     is_for_leases: bool,
     /// The node to which the endpoint relays views and admin requests.
@@ -167,6 +168,7 @@ impl Client {
             deleted_prefix: None,
             lists_history: None,
             is_restoring: false,
+            restores_without_votes: false,
             is_for_leases: false,
             relay_target: None,
             sessions: sessions::SessionPool::new(),
@@ -238,6 +240,14 @@ impl Client {
     #[must_use]
     pub fn restoring(&self) -> Self {
         Self { is_restoring: true, ..self.clone() }
+    }
+
+    /// Returns a client whose batches ask a closed cluster to write their creates without a vote, if this one is
+    /// [restoring](Client::restoring). Once a create was sent without that request, it must never be sent with it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restoring_without_votes(&self) -> Option<Self> {
+        self.is_restoring.then(|| Self { restores_without_votes: true, ..self.clone() })
     }
 
     /// Returns a client whose gets and conditional writes of small values go before the token's other requests.

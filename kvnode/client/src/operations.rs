@@ -209,7 +209,11 @@ impl Client {
 
     fn batch_call(&self, request: &BatchRequest, options: Options) -> ApiCall {
         let is_read = request.operations.iter().all(|operation| matches!(operation, BatchOperation::Get { .. }));
-        let path = with_query("/v1/batch".to_owned(), &option_parameters(options));
+        let mut parameters = option_parameters(options);
+        if self.restores_without_votes {
+            parameters.push(("restore", "true".to_owned()));
+        }
+        let path = with_query("/v1/batch".to_owned(), &parameters);
         let mut call = ApiCall { is_read, ..post_call(path, Some(request)) };
         if let Some(prefix) = &self.deleted_prefix {
             // The header marks the batch as part of a prefix delete, which the node writes to its audit log.

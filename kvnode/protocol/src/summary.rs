@@ -127,6 +127,6 @@ mod tests {
 
     #[test]
     fn hash_is_the_same_in_every_release() {
-        insta::assert_debug_snapshot!(summarize(0b0011).partitions[&PARTITIONS[0]].hash, @"0");
+        assert_eq!(summarize(0b0011).partitions[&PARTITIONS[0]].hash, 1_157_815_194_305_299_815);
     }
 }

@@ -53,6 +53,7 @@ kinds! {
     NOT_A_NUMBER = "not-a-number", CONFLICT, "The value is not a number";
     OVERFLOW = "overflow", CONFLICT, "The result is out of range";
     STALE_REQUEST = "stale-request", CONFLICT, "The issue time of the request is out of range";
+    NEEDS_VOTE = "needs-vote", CONFLICT, "The key cannot be restored without a vote";
     RING_CONFLICT = "ring-conflict", CONFLICT, "The request conflicts with the state of the ring";
     TOKEN_CONFLICT = "token-conflict", CONFLICT, "The request conflicts with the cluster's tokens";
     RING_BUSY = "ring-moved-on", CONFLICT, "Another ring change is in progress";

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use kvclient::{Client, IssueTime, Options};
 use kvnode_api::limits::{MAX_BATCH_BYTES, MAX_BATCH_OPERATIONS};
-use kvnode_api::types::{BatchOperation, BatchRequest, BatchResult, times};
+use kvnode_api::types::{BatchOperation, BatchRequest, BatchResult, Problem, times};
 use kvnode_runtime::clock;
 
 use super::{REQUEST_TIMEOUT, RETRY_TIMEOUT, RetryState, is_retryable, is_temporary};
@@ -24,6 +24,8 @@ pub(super) const MAX_LISTED_KEYS: usize = 5;
 /// Bytes of an operation besides its key, value and media type: field names, ETag, expiry time, idempotency key.
 const OPERATION_OVERHEAD_BYTES: usize = 350;
 
+const NEEDS_VOTE: &str = "urn:kvstore:error:needs-vote";
+const INVALID_QUERY: &str = "urn:kvstore:error:invalid-query";
 const CONFLICT: u16 = 409;
 const PRECONDITION_FAILED: u16 = 412;
 
@@ -145,22 +147,48 @@ fn estimated_bytes(operation: &BatchOperation) -> usize {
 
 /// Sends a batch, and retries until every operation has a final outcome.
 async fn send_with_retries(client: Client, mut request: BatchRequest) -> Result<WriteCounts, CommandError> {
-    let options = Options { timeout: Some(REQUEST_TIMEOUT), ..Options::default() };
     let mut tally = WriteCounts::default();
-    let mut attempts = RetryState::begin(client, RETRY_TIMEOUT);
     // All attempts share their idempotency keys and their issue time, so that a node recognises a retry.
     let issued = IssueTime::default();
     request.operations.iter_mut().for_each(add_idempotency_key);
+
+    // A closed cluster takes the keys of a restore without votes. Whatever it hands back is sent in the usual way.
+    if let Some(client) = client.restoring_without_votes() {
+        send_until_done(client, &mut request, &issued, &mut tally).await?;
+    }
+    if !request.operations.is_empty() {
+        send_until_done(client, &mut request, &issued, &mut tally).await?;
+    }
+    if !request.operations.is_empty() {
+        return Err(CommandError::failed("a node has refused the query of a batch; check that no proxy changes it"));
+    }
+    Ok(tally)
+}
+
+/// Repeats the operations that have no final outcome. Leaves some in `request` only if a node cannot do without a vote.
+async fn send_until_done(
+    client: Client,
+    request: &mut BatchRequest,
+    issued: &IssueTime,
+    tally: &mut WriteCounts,
+) -> Result<(), CommandError> {
+    let options = Options { timeout: Some(REQUEST_TIMEOUT), ..Options::default() };
+    let mut attempts = RetryState::begin(client, RETRY_TIMEOUT);
     let mut cause = None;
     loop {
-        let retry_reason = match attempts.client.batch_issued(&request, options, &issued).await {
+        let retry_reason = match attempts.client.batch_issued(request, options, issued).await {
             Ok(response) if response.results.len() != request.operations.len() => {
                 return Err(CommandError::failed("a node returned the wrong number of results for a batch"));
             }
-            Ok(response) => match tally.record_results(&mut request.operations, response.results) {
-                None => return Ok(tally),
-                Some(retry_reason) => retry_reason,
-            },
+            Ok(response) => {
+                let needs_vote = response.results.iter().any(|result| has_kind(result.problem.as_ref(), NEEDS_VOTE));
+                match tally.record_results(&mut request.operations, response.results) {
+                    Some(retry_reason) if !needs_vote => retry_reason,
+                    _ => return Ok(()),
+                }
+            }
+            // A node of 0.9.0 does not know the parameter that asks for creates without votes.
+            Err(error) if has_kind(error.problem(), INVALID_QUERY) => return Ok(()),
             Err(error) if is_retryable(&error) => RetryReason::Failure(error.to_string()),
             Err(error) if error.problem().is_some_and(|problem| problem.status == CONFLICT) => {
                 RetryReason::StaleIssueTime(error.to_string())
@@ -175,6 +203,10 @@ async fn send_with_retries(client: Client, mut request: BatchRequest) -> Result<
                 .hint("the operation is only partly done; check the cluster: kvctl cluster status"));
         }
     }
+}
+
+fn has_kind(problem: Option<&Problem>, kind: &str) -> bool {
+    problem.is_some_and(|problem| problem.kind == kind)
 }
 
 /// Lets the retry of a conditional put distinguish its own earlier attempt from a conflict.

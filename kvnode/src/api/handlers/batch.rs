@@ -49,7 +49,7 @@ const OPERATION_BYTES: usize = 4096;
 const BATCHED_OPERATION_WORK: usize = OPERATION_WORK / 4;
 
 /// POST of a batch; role read if it only gets, else write.
-#[cfg_attr(test, utoipa::path(post, path = "/v1/batch", operation_id = "batch", tag = "data", params(super::openapi::Data, super::openapi::Retries),
+#[cfg_attr(test, utoipa::path(post, path = "/v1/batch", operation_id = "batch", tag = "data", params(super::openapi::Data, super::openapi::Restore, super::openapi::Retries),
     request_body = BatchRequest, responses(
     (status = 200, description = "The result of each operation", body = BatchResponse),
     (status = "default", response = super::openapi::ProblemAnswer))))]
@@ -61,7 +61,7 @@ pub(super) async fn batch<S: NodeService>(
     rate: Option<NonZeroU32>,
     session: &ConnectionSession,
 ) -> Result<HttpResponse, ApiError> {
-    let query = DataQuery::parse(parts.uri.query(), query::DELETE_OR_BATCH)?;
+    let query = DataQuery::parse(parts.uri.query(), query::BATCH)?;
     let retries = BatchRetries::parse(&parts.headers)?;
 
     let shared = &api.shared;
@@ -105,7 +105,7 @@ pub(super) async fn batch<S: NodeService>(
         .map_err(overload_error)?;
 
     let options = kv::operation_options(&query, now);
-    let creates = Creates::of(api, parts, options);
+    let creates = if query.restore { Creates::Restored } else { Creates::ByVote };
     let results = run_in_rounds(api, request.operations, retries, creates, options, &mut ticket).await;
 
     if let Some(audited_deletes) = audited_deletes {
@@ -214,9 +214,13 @@ async fn run_small_operations<S: NodeService>(
     let mut conditional = Vec::new();
     let mut stages = Vec::new();
     for PlacedOperation { index, operation, .. } in operations {
-        if let Some(item) = creates.to_restored_item(api, &operation, ticket) {
-            items.push(item);
-            plain.push((index, operation));
+        if creates.restores(&operation) {
+            if let Some(item) = restored::to_batch_item(api, &operation, options, ticket) {
+                items.push(item);
+                plain.push((index, operation));
+            } else {
+                stages.push((index, OperationStage::Done(restored::needs_vote(operation))));
+            }
         } else if is_conditional(&operation, retries) {
             conditional.push(async move {
                 (index, OperationStage::Done(Box::pin(run_operation(api, operation, index, retries, options)).await))
@@ -234,6 +238,7 @@ async fn run_small_operations<S: NodeService>(
     stages.extend(conditional_stages);
     stages.extend(plain.into_iter().zip(outcomes).map(|((index, operation), outcome)| match outcome {
         Some(outcome) => (index, OperationStage::Done(to_batch_result(api, operation, outcome))),
+        None if creates.restores(&operation) => (index, OperationStage::Done(restored::needs_vote(operation))),
         // The node changed nothing for this operation, which must now run on its own.
         None => (index, OperationStage::Waiting(operation)),
     }));

@@ -319,7 +319,7 @@ pub(super) async fn delete<S: NodeService>(
     ticket: &mut AdmissionTicket,
 ) -> Result<HttpResponse, ApiError> {
     let key = key_from_path(parts)?;
-    let query = DataQuery::parse(parts.uri.query(), query::DELETE_OR_BATCH)?;
+    let query = DataQuery::parse(parts.uri.query(), query::DELETE)?;
     let condition = conditional::parse_write_headers(parts, &query)?;
 
     // With an idempotency key, an earlier attempt may have taken effect, so a refusal must not claim "not applied".

@@ -105,6 +105,15 @@ pub(super) struct Explain {
     explain: Option<bool>,
 }
 
+/// The query parameter that only batches accept.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "only its derived description is used")]
+pub(super) struct Restore {
+    /// `true`: a closed cluster writes the creates without a consensus round; any other create gets 409
+    restore: Option<bool>,
+}
+
 /// The conditional headers of a read. Any text is accepted, and a malformed ETag simply does not match.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]

@@ -47,6 +47,8 @@ pub(super) struct DataQuery {
     pub(super) ttl: Option<Duration>,
     pub(super) explain: bool,
     pub(super) keep_ttl: bool,
+    /// Whether the creates of a batch are those of a restore, and must not be put to a vote.
+    pub(super) restore: bool,
     pub(super) op: Option<PostOperation>,
     pub(super) by: Option<i64>,
 }
@@ -66,6 +68,7 @@ impl Default for DataQuery {
             ttl: None,
             explain: false,
             keep_ttl: false,
+            restore: false,
             op: None,
             by: None,
         }
@@ -78,8 +81,10 @@ pub(super) const GET: &[&str] = &["consistency", "timeout", "explain"];
 pub(super) const PUT: &[&str] = &["consistency", "timeout", "ttl", "keep_ttl"];
 /// Parameters of an update by POST.
 pub(super) const POST: &[&str] = &["op", "by", "ttl", "consistency", "timeout"];
-/// Parameters of a delete and a batch.
-pub(super) const DELETE_OR_BATCH: &[&str] = &["consistency", "timeout"];
+/// Parameters of a delete.
+pub(super) const DELETE: &[&str] = &["consistency", "timeout"];
+/// Parameters of a batch.
+pub(super) const BATCH: &[&str] = &["consistency", "timeout", "restore"];
 /// Parameters of a listing. The last three choose the form of the response, and `list` parses them.
 pub(super) const LIST: &[&str] =
     &["prefix", "start", "end", "limit", "cursor", "values", "consistency", "timeout", "delimiter", "count", "form"];
@@ -99,6 +104,7 @@ impl DataQuery {
                 "timeout" => parsed.timeout = parse_timeout(name, value)?,
                 "ttl" => parsed.ttl = Some(parse_ttl(name, value)?),
                 "keep_ttl" => parsed.keep_ttl = parse_flag(name, value)?,
+                "restore" => parsed.restore = parse_flag(name, value)?,
                 "op" if value == "increment" => parsed.op = Some(PostOperation::Increment),
                 "op" if value == "renew" => parsed.op = Some(PostOperation::Renew),
                 "op" => return Err(invalid_value(name, value, "increment or renew")),

@@ -128,7 +128,7 @@ fn a_hot_key_over_slow_links_keeps_one_proposer() {
 #[test]
 fn one_wrong_clock_does_not_choose_the_first_horizon() {
     for (wrong_node, ahead_days) in [A1, B1, C1].into_iter().flat_map(|node| [(node, 365), (node, -365)]) {
-        let sim = run::Sim::new(scripted_plan(IDLE, &[]), TraceDetail::Nothing);
+        let sim = Sim::new(scripted_plan(IDLE, &[]), TraceDetail::Nothing);
         let scenario = async move {
             sim.nodes.create(&sim.plan);
             sim.nodes.get(wrong_node).host.set_clock_offset(ahead_days * 86_400_000_000);

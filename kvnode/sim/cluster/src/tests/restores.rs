@@ -31,7 +31,9 @@ fn load_request(value: &str) -> SimRequest {
     let value = value_text::encode(value.as_bytes());
     let create = |key| json!({ "op": "put", "key": format!("{key}"), "value": value, "if_none_match": "*" });
     let operations: Vec<_> = (0..KEYS).map(create).collect();
-    SimRequest::new("POST /v1/batch").header("kv-restore", "true").json(&json!({ "operations": operations }))
+    SimRequest::new("POST /v1/batch?restore=true")
+        .header("kv-restore", "true")
+        .json(&json!({ "operations": operations }))
 }
 
 /// Repeats the load until every key has a result, and returns their statuses and ETags.
@@ -88,7 +90,10 @@ async fn restore_with_a_failure(sim: &Rc<Sim>) -> Result<(), String> {
 
     let is_finished = random.random_bool(0.6);
     if is_finished {
-        load(sim, survivor, "backup").await?;
+        // While the survivor reconnects, it hands some creates back.
+        while load(sim, survivor, "backup").await?.iter().any(|(status, _)| *status != 201) {
+            sleep_millis(300).await;
+        }
     }
     send_until_decided(sim, survivor, &SimRequest::new("POST /v1/kv-open")).await?;
     let mut expected = Vec::new();
@@ -128,21 +133,22 @@ fn refuted_a_restore_with_ordinary_stamps() {
 }
 
 #[test]
-fn restore_can_be_repeated_keeps_other_values_and_votes_once_the_ring_is_open() {
+fn restore_can_be_repeated_but_writes_nothing_over_other_values_or_in_an_open_ring() {
     let scenario = async |sim: &Rc<Sim>| {
         start_closed(sim).await?;
         let first = load(sim, A1, "first").await?;
-        // The last number of an ETag counts the votes on a key.
-        assert!(first.iter().all(|(status, etag)| *status == 201 && etag.ends_with("-0\"")), "{first:?}");
+        assert!(first.iter().all(|(status, _)| *status == 201), "{first:?}");
         assert_eq!(load(sim, B1, "first").await?, first);
-        let kept: Vec<_> = first.iter().map(|(_, etag)| (412, etag.clone())).collect();
-        assert_eq!(load(sim, C1, "second").await?, kept);
+        let handed_back = vec![(409, String::new()); KEYS];
+        assert_eq!(load(sim, C1, "second").await?, handed_back);
 
         send_until_decided(sim, A1, &SimRequest::new("POST /v1/kv-open")).await?;
-        assert_eq!(load(sim, A1, "first").await?, kept);
         send_until_decided(sim, A1, &SimRequest::new("DELETE /v1/kv/0")).await?;
-        let (status, etag) = load(sim, A1, "first").await?.remove(0);
-        assert!(status == 201 && !etag.ends_with("-0\""), "{status} {etag}");
+        assert_eq!(load(sim, A1, "first").await?, handed_back);
+        for (key, status) in [(0, 404), (1, 200)] {
+            let found = send_until_decided(sim, B1, &SimRequest::new(format!("GET /v1/kv/{key}"))).await?;
+            assert!(found.status == status && (status == 404 || found.body == "first"), "{found}");
+        }
         Ok(())
     };
     assert_eq!(run_own_scenario(plan(1, None), scenario), Ok(()));
