@@ -219,7 +219,7 @@ async fn run_small_operations<S: NodeService>(
                 items.push(item);
                 plain.push((index, operation));
             } else {
-                stages.push((index, OperationStage::Done(restored::needs_vote(operation))));
+                stages.push((index, OperationStage::Done(needs_vote_result(operation))));
             }
         } else if is_conditional(&operation, retries) {
             conditional.push(async move {
@@ -238,7 +238,7 @@ async fn run_small_operations<S: NodeService>(
     stages.extend(conditional_stages);
     stages.extend(plain.into_iter().zip(outcomes).map(|((index, operation), outcome)| match outcome {
         Some(outcome) => (index, OperationStage::Done(to_batch_result(api, operation, outcome))),
-        None if creates.restores(&operation) => (index, OperationStage::Done(restored::needs_vote(operation))),
+        None if creates.restores(&operation) => (index, OperationStage::Done(needs_vote_result(operation))),
         // The node changed nothing for this operation, which must now run on its own.
         None => (index, OperationStage::Waiting(operation)),
     }));
@@ -308,6 +308,11 @@ fn skipped_result<S: NodeService>(api: &Api<S>, operation: BatchOperation, retri
     };
     let (key, kind) = key_and_kind(operation);
     finish_operation(api, key, matches!(kind, Operation::Get), Err(refused))
+}
+
+fn needs_vote_result(operation: BatchOperation) -> BatchResult {
+    let (key, _) = key_and_kind(operation);
+    error_result(key, restored::needs_vote_error())
 }
 
 /// Returns the result for an operation whose batch was not admitted before its deadline.

@@ -23,7 +23,7 @@ use crate::runtime::safeguard::Safeguard;
 
 /// A summary covers this many times the keys of a listing's page. That takes a replica a few milliseconds.
 const PAGES_PER_SUMMARY: usize = 128;
-/// The byte limit of the records that a node of 0.9.0 sends instead of a summary, and that nobody reads.
+/// A node of 0.9.0 sends records instead of a summary. They are not used, so their size is limited to this.
 const UNUSED_PAGE_BYTES: usize = 1024;
 
 /// Counts the first part of the query's range. The result has only the internal keys as items, and the number of the

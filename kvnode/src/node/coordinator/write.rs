@@ -277,7 +277,7 @@ impl<A: WriteCallback> WriteOperation<A> {
     /// responds to the client once the write has succeeded or failed.
     fn advance(&mut self, mut progress: WriteProgress, target: &OperationContext, sends: &mut Sends) -> FlightAction {
         if let WriteProgress::NeedStamp { highest } = progress {
-            // Only a vote can tell whether another record still counts. This failure hands the create back.
+            // Only a vote can decide whether another record still counts. This failure hands the create back.
             if self.restored_stamp.is_some_and(|own| highest.stamp != Stamp::ZERO && highest.stamp != own) {
                 self.reply(Err(failure::unreachable_replicas(&target.route, Applied::No)), target);
                 return FlightAction::Finish;

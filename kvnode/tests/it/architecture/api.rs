@@ -49,6 +49,7 @@ const CONTRACT: ImportRules = &[
     ("limits", &[]),
     ("media", &[]),
     ("put", &["media", "times", "value_text"]),
+    ("record_line", &[]),
     ("terraform", &[]),
     ("times", &[]),
     ("tokens", &["key_text", "times"]),

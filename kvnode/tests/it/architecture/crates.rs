@@ -40,6 +40,7 @@ const KVNODE: ImportRules = &[
         "api",
         &[
             "node::service",
+            "node::internal_keys",
             "node::operation",
             "node::watch",
             "admission",

@@ -5,6 +5,7 @@
 //! late would bring back the keys that clients have deleted since. They get `needs-vote`, and the client sends them again
 //! without the parameter. A node of 0.9.0 refuses the parameter, so it cannot vote on them either.
 
+use kvnode_api::put;
 use protocol::quorum::Consistency;
 use protocol::record::Value;
 
@@ -13,9 +14,10 @@ use crate::api::body;
 use crate::api::handlers::kv;
 use crate::api::handlers::state::Api;
 use crate::api::problem::{ApiError, NEEDS_VOTE};
-use crate::api::types::{BatchOperation, BatchResult, times};
+use crate::api::types::{BatchOperation, times};
 use crate::node::operation::{BatchItem, OperationOptions};
 use crate::node::service::NodeService;
+use crate::runtime::clock;
 
 /// How the creates of a batch are written.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,14 +55,13 @@ pub(super) fn to_batch_item<S: NodeService>(
     };
     let key = kv::parse_key(key).ok()?;
     let media = (content_type.as_deref(), content_encoding.as_deref());
-    let value = super::parse_put_value(api, value, media, ttl.as_deref()).ok()?;
+    let value = put::parse(value, media, ttl.as_deref(), api.shared.limits.max_value_bytes, clock::wall_micros).ok()?;
 
-    let bytes = body::attach_reservation(value.bytes, ticket, &api.shared.bodies);
+    let bytes = body::attach_reservation(value.bytes.into(), ticket, &api.shared.bodies);
     Some(BatchItem::Restore(key, Value { bytes, content_type: value.content_type, expires_at }))
 }
 
-pub(super) fn needs_vote(operation: BatchOperation) -> BatchResult {
-    let (key, _) = super::key_and_kind(operation);
-    let refused = ApiError::new(NEEDS_VOTE, "the cluster is open, or the key is not known to be new");
-    super::error_result(key, refused.with_hint("send this create again without restore=true"))
+pub(super) fn needs_vote_error() -> ApiError {
+    ApiError::new(NEEDS_VOTE, "the cluster is open, or the key is not known to be new")
+        .with_hint("send this create again without restore=true")
 }
