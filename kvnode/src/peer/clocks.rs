@@ -58,10 +58,25 @@ impl ClockReference {
     }
 
     /// Reads this node's wall clock.
-    pub(super) fn local_reading(self) -> ClockReading {
+    pub(super) fn local_reading(self) -> OwnClock {
         let earliest = clock::monotonic_now();
-        let wall = clock::wall_micros();
-        self.reading(wall, earliest, clock::monotonic_now())
+        let wall_micros = clock::wall_micros();
+        OwnClock { wall_micros, reading: self.reading(wall_micros, earliest, clock::monotonic_now()) }
+    }
+}
+
+/// One reading of this node's wall clock. The clock can be set at any moment, so a caller that compares `reading` with
+/// other clocks must use `wall_micros`, and not read the clock again.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OwnClock {
+    pub(crate) wall_micros: u64,
+    pub(crate) reading: ClockReading,
+}
+
+impl OwnClock {
+    /// Returns the time that `other` showed at the moment of this reading.
+    pub(crate) fn micros_on(self, other: ClockReading) -> u64 {
+        self.wall_micros.saturating_add_signed(other.ahead.saturating_sub(self.reading.ahead))
     }
 }
 

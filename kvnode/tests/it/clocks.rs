@@ -3,7 +3,9 @@
 //! libfaketime (Debian's package `faketime`) skews the wall clock of that one process.
 
 use std::ffi::OsString;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -105,4 +107,48 @@ async fn clock_skew_is_reported_and_does_not_affect_ttls() {
         .await;
         assert!(written.elapsed() >= Duration::from_secs(1), "it ended early");
     }
+}
+
+/// A node that reads its wall clock twice for one decision sees two different clocks here.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clock_that_is_set_during_a_request_ends_no_value() {
+    let Some(library) = find_libfaketime() else { return };
+    let mut cluster = ProcessCluster::prepare(3).await;
+    let offset = cluster.directory().join("offset");
+    set_clock_offset(&offset, "+0");
+    cluster.nodes[0].environment = skewed_clock_env(&library, &offset);
+    cluster.start_all();
+    cluster.bootstrap().await;
+    cluster.await_ready().await;
+    let ttl = Some(Duration::from_secs(600));
+    eventually("clocks to be compared", WAIT_TIMEOUT, async || put(&cluster, 0, "kept", ttl).await).await;
+
+    // The thread also ends when a failed assertion drops the sender.
+    let (keep_setting, stop) = std::sync::mpsc::channel::<()>();
+    let setter = std::thread::spawn(move || {
+        // The file is overwritten in place, so that the node never finds it empty.
+        let file = std::fs::File::options().write(true).open(&offset).expect("opened");
+        for hours in [b"-1h", b"+0h"].iter().cycle() {
+            file.write_all_at(*hours, 0).expect("written");
+            if stop.recv_timeout(Duration::from_micros(20)) == Err(RecvTimeoutError::Disconnected) {
+                return;
+            }
+        }
+    });
+
+    let client = cluster.client(0);
+    let is_absent =
+        async |key: &str| matches!(client.get(key.as_bytes(), kvclient::Options::default()).await, Ok(None));
+    let mut accepted = 0;
+    for number in 0..500 {
+        assert!(!is_absent("kept").await, "read {number} found that a value had expired");
+        let key = format!("new-{number}");
+        if put(&cluster, 0, &key, ttl).await.is_ok() {
+            accepted += 1;
+            assert!(!is_absent(&key).await, "{key} expired as soon as it was written");
+        }
+    }
+    drop(keep_setting);
+    setter.join().expect("the clock was set");
+    assert!((1..500).contains(&accepted), "the clock was always right or always wrong: {accepted} writes");
 }

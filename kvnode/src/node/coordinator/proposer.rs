@@ -295,10 +295,9 @@ impl Proposer {
     /// Returns a time that has certainly passed, and gives it to `cas` if it is confirmed.
     fn read_clock(&self, cas: &mut Cas) -> u64 {
         let members = &self.coordinator.members;
-        let now = clocks::expiry_micros(members);
-        let is_confirmed = now.is_some() && clocks::own_is_trusted(members);
-        cas.set_confirmed_time(if is_confirmed { now } else { None });
-        now.unwrap_or(0)
+        let confirmed = clocks::confirmed_micros(members);
+        cas.set_confirmed_time(confirmed);
+        confirmed.unwrap_or_else(|| clocks::time_lower_bound_micros(members))
     }
 
     /// Makes sure that the applied write with this stamp is in more than one zone before it is acknowledged. If an

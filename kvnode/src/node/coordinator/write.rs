@@ -51,7 +51,7 @@ pub(super) fn to_stored_value(coordinator: &Coordinator, value: PutValue) -> Res
 
 /// Returns the expiry time of a value written now. Fails unless another node confirms this node's clock.
 pub(super) fn expiry_from_ttl(coordinator: &Coordinator, ttl: Duration) -> Result<u64, FailedOperation> {
-    if !clocks::own_is_trusted(&coordinator.members) {
+    let Some(now_micros) = clocks::confirmed_micros(&coordinator.members) else {
         let kind = FailureKind::WrongClock;
         let failure = OperationFailure { kind, may_be_applied: false, required: 0, received: 0 };
         return Err(FailedOperation {
@@ -60,8 +60,8 @@ pub(super) fn expiry_from_ttl(coordinator: &Coordinator, ttl: Duration) -> Resul
             partition: None,
             replicas_total: 0,
         });
-    }
-    Ok(clock::wall_micros().saturating_add(u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX)))
+    };
+    Ok(now_micros.saturating_add(u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX)))
 }
 
 /// The input of a write.

@@ -81,17 +81,23 @@ fn collect_vote_ignoring_zones(members: &Members, own: ClockReading) -> ClockVot
     vote
 }
 
-/// Whether this node's clock may set an expiry time. Cheap enough for every write with a TTL.
-pub(in crate::node) fn own_is_trusted(members: &Members) -> bool {
+/// Returns the time on this node's wall clock, if a majority confirms it. Only such a time may set an expiry time. Cheap
+/// enough for every write with a TTL.
+pub(in crate::node) fn confirmed_micros(members: &Members) -> Option<u64> {
     let own = members.peers.own_clock();
-    collect_vote(members, own).is_none_or(|vote| vote.confirms(own))
+    collect_vote(members, own.reading).is_none_or(|vote| vote.confirms(own.reading)).then_some(own.wall_micros)
+}
+
+/// Whether a majority confirms this node's wall clock.
+pub(in crate::node) fn own_is_trusted(members: &Members) -> bool {
+    confirmed_micros(members).is_some()
 }
 
 /// Returns the time against which expiry is evaluated; `None` until this process has read the clocks of a majority.
 pub(in crate::node) fn expiry_micros(members: &Members) -> Option<u64> {
     let own = members.peers.own_clock();
-    let chosen = collect_vote(members, own).map_or(Some(own), |vote| vote.expiry_clock(own))?;
-    Some(clock::wall_micros().saturating_add_signed(chosen.ahead.saturating_sub(own.ahead)))
+    let chosen = collect_vote(members, own.reading).map_or(Some(own.reading), |vote| vote.expiry_clock(own.reading))?;
+    Some(own.micros_on(chosen))
 }
 
 /// Returns the best estimate of the time, for decisions that expire no value.

@@ -373,8 +373,7 @@ impl PartitionPull<'_> {
 
     /// Returns the time that shows whether this replica erased a value too early; `None` unless a majority confirms it.
     fn time_for_restoring(&self) -> Option<u64> {
-        (clocks::own_is_trusted(&self.repair.members) && Safeguard::ErasedValuesRestored.is_on())
-            .then(clock::wall_micros)
+        clocks::confirmed_micros(&self.repair.members).filter(|_| Safeguard::ErasedValuesRestored.is_on())
     }
 
     /// Returns the keys to fetch: those that are newer at the source, and those whose value is still live although this

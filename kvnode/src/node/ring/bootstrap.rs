@@ -139,9 +139,9 @@ async fn median_wall_micros(state: &RingState, nodes: &[RingNode]) -> u64 {
     }
 
     let own = state.peers.own_clock();
-    let mut offsets: Vec<i64> = peers().flatten().chain([own]).map(|it| it.ahead.saturating_sub(own.ahead)).collect();
-    offsets.sort_unstable();
-    clock::wall_micros().saturating_add_signed(offsets[(offsets.len() - 1) / 2])
+    let mut times: Vec<u64> = peers().flatten().chain([own.reading]).map(|reading| own.micros_on(reading)).collect();
+    times.sort_unstable();
+    times[(times.len() - 1) / 2]
 }
 
 /// Handles a bootstrap when a ring exists. It succeeds only if it names the same nodes.

@@ -24,7 +24,7 @@ use protocol::membership::clocks::ClockReading;
 
 pub(crate) use once::RequestAddressError;
 
-use super::clocks::{ClockReference, PeerClockEstimate};
+use super::clocks::{ClockReference, OwnClock, PeerClockEstimate};
 use super::handshake::LocalIdentity;
 use super::latency::{LatencyRecorder, PeerLatency};
 use super::tls::PeerTls;
@@ -367,11 +367,11 @@ impl PeerPool {
         let peers = self.peers.load();
         let reported = peers.iter().filter(|(_, peer)| peer.state.up.load(Ordering::Relaxed) > 0);
         let reported = reported.filter_map(|(id, peer)| Some((*id, peer.state.wall_clock.lock().reading()?)));
-        (self.shared.clock_reference.local_reading(), reported.collect())
+        (self.own_clock().reading, reported.collect())
     }
 
     /// Reads this node's wall clock, against the reference of the peers' readings.
-    pub(crate) fn own_clock(&self) -> ClockReading {
+    pub(crate) fn own_clock(&self) -> OwnClock {
         self.shared.clock_reference.local_reading()
     }
 
