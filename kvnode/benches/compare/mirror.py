@@ -163,7 +163,8 @@ def measure_source(kind: str, keys: int) -> dict[str, float]:
     data = Shape("", keys, VALUE_BYTES).draw(random.Random(SEED))
     with cluster(kind) as source, target_of(source) as target:
         if isinstance(source, Etcd):
-            EtcdTools(source, data).load()
+            tools = EtcdTools(source, data)
+            tools.load(tools.put)
             export = EtcdTools(source, {}).etcdctl("get", "--prefix", PREFIX, "-w", "json")
         else:
             output(*source.command("kv", "import", KvstoreTools(source, data).input_file, "--overwrite"))
