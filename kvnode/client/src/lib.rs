@@ -132,9 +132,8 @@ pub struct Client {
     deleted_prefix: Option<String>,
     /// Whether pages of keys include the saved versions of Terraform states; `None` for the default.
     lists_history: Option<bool>,
-    /// Whether the requests are those of a restore, which a closed cluster serves.
-    is_restoring: bool,
-    restores_without_votes: bool,
+    /// Set if the requests are those of a restore, which a closed cluster serves.
+    restore: Option<RestoreCreates>,
     /// Whether the requests keep a lease alive, and so go before the application's.
     is_for_leases: bool,
     /// The node to which the endpoint relays views and admin requests.
@@ -145,6 +144,13 @@ pub struct Client {
     rate_limited_at: Arc<Mutex<Option<Instant>>>,
     /// Set only in the clone that sends the attempts of one write.
     issue_time: Option<IssueTime>,
+}
+
+/// How a restore asks a closed cluster to create its keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RestoreCreates {
+    WithVotes,
+    WithoutVotes,
 }
 
 impl Client {
@@ -167,8 +173,7 @@ impl Client {
             may_use_any_node: true,
             deleted_prefix: None,
             lists_history: None,
-            is_restoring: false,
-            restores_without_votes: false,
+            restore: None,
             is_for_leases: false,
             relay_target: None,
             sessions: sessions::SessionPool::new(),
@@ -239,7 +244,7 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn restoring(&self) -> Self {
-        Self { is_restoring: true, ..self.clone() }
+        Self { restore: Some(RestoreCreates::WithVotes), ..self.clone() }
     }
 
     /// Returns a client whose batches ask a closed cluster to write their creates without a vote, if this one is
@@ -247,7 +252,7 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn restoring_without_votes(&self) -> Option<Self> {
-        self.is_restoring.then(|| Self { restores_without_votes: true, ..self.clone() })
+        self.restore.map(|_| Self { restore: Some(RestoreCreates::WithoutVotes), ..self.clone() })
     }
 
     /// Returns a client whose gets and conditional writes of small values go before the token's other requests.

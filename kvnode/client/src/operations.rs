@@ -10,7 +10,7 @@ use http::{Method, StatusCode, header};
 use serde::Serialize;
 
 use super::call::ApiCall;
-use super::{Client, Consistency, Error};
+use super::{Client, Consistency, Error, RestoreCreates};
 use kvnode_api::key_text;
 use kvnode_api::tokens::{TokenChange, TokenChangeDocument, TokenListDocument, TokenRegistry};
 use kvnode_api::types::{
@@ -210,7 +210,7 @@ impl Client {
     fn batch_call(&self, request: &BatchRequest, options: Options) -> ApiCall {
         let is_read = request.operations.iter().all(|operation| matches!(operation, BatchOperation::Get { .. }));
         let mut parameters = option_parameters(options);
-        if self.restores_without_votes {
+        if self.restore == Some(RestoreCreates::WithoutVotes) {
             parameters.push(("restore", "true".to_owned()));
         }
         let path = with_query("/v1/batch".to_owned(), &parameters);

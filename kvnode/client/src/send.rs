@@ -48,7 +48,7 @@ impl Client {
     /// Sends the call until an endpoint gives a final response, which is any response with a non-retryable status.
     pub(super) async fn send(&self, call: &ApiCall) -> Result<BufferedResponse, Error> {
         let mut call = Cow::Borrowed(call);
-        if self.is_restoring {
+        if self.restore.is_some() {
             call.to_mut().headers.push((kvnode_api::headers::KV_RESTORE, "true".to_owned()));
         }
         if self.is_for_leases {

@@ -5,12 +5,13 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use super::listings::Pages;
 use super::unsettled::Doubt;
 use super::{Detail, Engine, Safeguard, Subject};
 use crate::failure::Failure;
 use crate::limits::{CALLS_PER_REQUEST, MAX_LISTING_KEYS};
 use crate::rules::Holder;
-use crate::store::{DeleteOutcome, ListedKey, Position, Store};
+use crate::store::{DeleteOutcome, ListedKey, Store};
 
 /// The keys that a recursive delete must remove, including those that an ended session hides.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -56,18 +57,14 @@ impl<S: Store> Engine<S> {
         let prefix = self.sessions.claims_prefix();
         self.settle(store, &Subject::Prefix { prefix: prefix.clone(), detail: Detail::Entries }).await.ok()?;
 
-        let mut position = Position::default();
+        let mut pages = Pages::new(&prefix, false);
         while records.len() <= MAX_LISTING_KEYS {
-            let page = match store.list(&prefix, false, position).await {
+            match pages.fetch(store).await {
+                Ok(Some(entries)) => records.extend(entries.into_iter().map(|entry| entry.key)),
                 // As for a single delete, a token that may not read the sessions can still delete unlocked keys.
-                Err(Failure::Denied(..)) => return Some(records),
-                page => page.ok()?,
-            };
-            records.extend(page.entries.into_iter().map(|entry| entry.key));
-            if page.next.is_none() {
-                return Some(records);
+                Ok(None) | Err(Failure::Denied(..)) => return Some(records),
+                Err(_) => return None,
             }
-            position = Position { start: None, cursor: page.next };
         }
         None
     }

@@ -26,7 +26,7 @@ pub(super) struct Listing {
 }
 
 /// The pages of a prefix.
-struct Pages<'a> {
+pub(super) struct Pages<'a> {
     prefix: &'a [u8],
     with_values: bool,
     /// `None` after the last page.
@@ -34,8 +34,17 @@ struct Pages<'a> {
 }
 
 impl<'a> Pages<'a> {
-    fn new(prefix: &'a [u8], with_values: bool) -> Self {
+    pub(super) fn new(prefix: &'a [u8], with_values: bool) -> Self {
         Self { prefix, with_values, position: Some(Position::default()) }
+    }
+
+    /// Returns the entries of the next page, or `None` after the last one.
+    pub(super) async fn fetch(&mut self, store: &impl Store) -> Result<Option<Vec<Entry>>, Failure> {
+        let Some(position) = self.position.take() else { return Ok(None) };
+        let page = store.list(self.prefix, self.with_values, position.clone()).await?;
+
+        self.position = page.next.map(|cursor| Position { cursor: Some(cursor), ..position });
+        Ok(Some(page.entries))
     }
 
     /// Continues after the keys that begin with `group`, which is text.
@@ -123,15 +132,13 @@ impl<S: Store> Engine<S> {
 
     /// Returns the entries of the next page, without those under `--sessions`.
     async fn next_page(&self, store: &S, pages: &mut Pages<'_>) -> Result<Option<Vec<Entry>>, Failure> {
-        let Some(position) = pages.position.take() else { return Ok(None) };
-        let mut page = store.list(pages.prefix, pages.with_values, position.clone()).await?;
+        let Some(mut entries) = pages.fetch(store).await? else { return Ok(None) };
 
-        pages.position = page.next.map(|cursor| Position { cursor: Some(cursor), ..position });
-        if page.entries.last().is_some_and(|entry| self.sessions.covers(&entry.key)) {
+        if entries.last().is_some_and(|entry| self.sessions.covers(&entry.key)) {
             pages.skip(self.sessions.as_str().as_bytes());
         }
-        page.entries.retain(|entry| !self.sessions.covers(&entry.key));
-        Ok(Some(page.entries))
+        entries.retain(|entry| !self.sessions.covers(&entry.key));
+        Ok(Some(entries))
     }
 }
 
