@@ -5,6 +5,7 @@
 
 mod declared;
 mod draft;
+mod index;
 
 use std::num::NonZeroU32;
 

@@ -4,7 +4,7 @@
 //! entry revokes nothing without `prune` if it names a revoked secret, if it drops the newest secret and keeps an older
 //! one, or if the token has another owner.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::draft::{Draft, TokenIdentity, refuse_kvctl_token, without_extension};
 use super::{EffectKind, TokenRefusal};
@@ -21,14 +21,17 @@ struct Application<'a, 'd> {
 pub(super) fn apply(draft: &mut Draft<'_>, declared: &[TokenDefinition], prune: bool) -> Result<(), TokenRefusal> {
     let mut claimed_secrets = BTreeSet::new();
     let mut entries: Vec<Vec<&TokenDefinition>> = Vec::new();
+    let mut entry_positions = BTreeMap::new();
     for secret in declared {
         let name = &secret.name;
         if !claimed_secrets.insert(secret.hash) {
             return Err(TokenRefusal::Invalid(format!("the hash of {name} is declared twice")));
         }
-        draft.facts.accepted.iter().filter(|it| it.token.name == *name).try_for_each(refuse_kvctl_token)?;
+        let namesakes = draft.index.find_related(secret.base_name(), &[]);
+        namesakes.into_iter().filter(|it| it.token.name == *name).try_for_each(refuse_kvctl_token)?;
 
-        match entries.iter_mut().find(|entry| entry[0].base_name() == secret.base_name()) {
+        let position = *entry_positions.entry(secret.base_name()).or_insert(entries.len());
+        match entries.get_mut(position) {
             Some(entry) if entry[0].grants == secret.grants => entry.push(secret),
             Some(_) => return Err(TokenRefusal::Invalid(format!("{name} needs the same grants as its other secret"))),
             None => entries.push(vec![secret]),
@@ -53,13 +56,13 @@ impl Application<'_, '_> {
         revoked.iter().for_each(|secret| self.draft.report(EffectKind::StaysRevoked, secret));
         let Some(first) = wanted.first().copied() else { return Ok(()) };
 
-        let named: Vec<&StoredToken> = wanted.iter().filter_map(|secret| self.draft.find(secret.hash)).collect();
-        let belongs_to_entry = |stored: &&StoredToken| {
+        let named: Vec<&StoredToken> = wanted.iter().filter_map(|secret| self.draft.index.find(secret.hash)).collect();
+        let belongs_to_entry = |stored: &StoredToken| {
             let has_its_name = stored.owner == TokenOwner::Declared && stored.token.base_name() == first.base_name();
             has_its_name || named.iter().any(|named| named.has_same_token(stored))
         };
-        let mut dropped: Vec<&StoredToken> = facts.accepted.iter().filter(belongs_to_entry).collect();
-        dropped.retain(|stored| self.claimed_secrets.insert(stored.token.hash));
+        let mut dropped = self.draft.index.find_related(first.base_name(), &named);
+        dropped.retain(|stored| belongs_to_entry(stored) && self.claimed_secrets.insert(stored.token.hash));
 
         let secrets = [named.as_slice(), &dropped].concat();
         let id = secrets.first().map_or_else(|| first.derive_id(), |stored| stored.token_id());
@@ -89,7 +92,7 @@ impl Application<'_, '_> {
         };
 
         for secret in wanted {
-            let old = self.draft.find(secret.hash).map(|stored| &stored.token);
+            let old = self.draft.index.find(secret.hash).map(|stored| &stored.token);
             let new = old.filter(|_| !kept.is_empty()).map_or_else(|| (*secret).clone(), in_its_rank);
             let new = match old {
                 Some(old) if new.is_previous() => without_extension(old, new),
@@ -116,7 +119,7 @@ impl Application<'_, '_> {
         let system = facts.accepted.iter().filter(|stored| stored.owner == TokenOwner::System);
         self.claimed_secrets.extend(system.map(|stored| stored.token.hash));
 
-        let caller = facts.caller.and_then(|hash| self.draft.find(hash));
+        let caller = facts.caller.and_then(|hash| self.draft.index.find(hash));
         for stored in facts.accepted.iter().filter(|stored| !self.claimed_secrets.contains(&stored.token.hash)) {
             if self.prune && caller.is_none_or(|caller| !caller.has_same_token(stored)) {
                 self.draft.revoke_with_token(stored);

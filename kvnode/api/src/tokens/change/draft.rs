@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::index::SecretIndex;
 use super::{EffectKind, TokenDecision, TokenEdit, TokenEffect, TokenFacts, TokenRefusal, find_generations};
 use crate::tokens::{
     KVCTL_TOKEN, MAX_NAME, MAX_TOKENS, PREVIOUS_SUFFIX, PROMETHEUS_TOKEN, Role, StoredToken, TokenDefinition,
@@ -14,6 +15,7 @@ use crate::tokens::{
 /// A decision in the making.
 pub(super) struct Draft<'a> {
     pub(super) facts: TokenFacts<'a>,
+    pub(super) index: SecretIndex<'a>,
     decision: TokenDecision,
 }
 
@@ -47,12 +49,7 @@ fn refuse_previous(name: &str) -> Result<(), TokenRefusal> {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(facts: TokenFacts<'a>) -> Self {
-        Self { facts, decision: TokenDecision::default() }
-    }
-
-    /// Returns the secret with this hash. If two lines have it, the last one counts.
-    pub(super) fn find(&self, hash: TokenHash) -> Option<&'a StoredToken> {
-        self.facts.accepted.iter().rfind(|stored| stored.token.hash == hash)
+        Self { facts, index: SecretIndex::new(facts.accepted), decision: TokenDecision::default() }
     }
 
     /// Returns the newest secret with this name and its token, if the commands may change that.
@@ -78,7 +75,7 @@ impl<'a> Draft<'a> {
         owner: TokenOwner,
         token: TokenDefinition,
     ) -> Result<(), TokenRefusal> {
-        let (old, id) = (self.find(token.hash), Some(identity.id.clone()));
+        let (old, id) = (self.index.find(token.hash), Some(identity.id.clone()));
         match old {
             Some(old) if (&old.token, &old.id, old.owner) == (&token, &id, owner) => return Ok(()),
             Some(old) if old.token == token => {}
@@ -98,7 +95,8 @@ impl<'a> Draft<'a> {
         let version = self.facts.now_micros.max(replaced.saturating_add(1));
         let grants_version = grants_version.filter(|_| keeps_grants);
 
-        let caller = || self.facts.caller.and_then(|hash| self.find(hash)).map(|caller| caller.token.name.clone());
+        let caller =
+            || self.facts.caller.and_then(|hash| self.index.find(hash)).map(|caller| caller.token.name.clone());
         let (created_by, line) = old.map_or_else(|| (caller(), None), |old| (old.created_by.clone(), old.line.clone()));
         self.decision.delta.tokens.push(StoredToken { version, token, created_by, line, id, grants_version, owner });
         Ok(())
@@ -119,7 +117,7 @@ impl<'a> Draft<'a> {
 
     /// Whether an earlier attempt has already given `name` this secret. Fails if the secret is not new otherwise.
     fn is_repeated(&self, name: &str, hash: TokenHash) -> Result<bool, TokenRefusal> {
-        match self.find(hash) {
+        match self.index.find(hash) {
             Some(known) if known.token.name == name => Ok(true),
             None if !self.facts.registry.is_revoked(hash) => Ok(false),
             _ => Err(TokenRefusal::SecretInUse(name.to_owned())),
@@ -127,7 +125,9 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn create(&mut self, token: &TokenDefinition) -> Result<(), TokenRefusal> {
-        if self.is_repeated(&token.name, token.hash)? && self.find(token.hash).is_some_and(|old| old.token == *token) {
+        if self.is_repeated(&token.name, token.hash)?
+            && self.index.find(token.hash).is_some_and(|old| old.token == *token)
+        {
             return Ok(());
         }
         refuse_previous(&token.name)?;
@@ -200,7 +200,7 @@ impl<'a> Draft<'a> {
         for stored in merged.tokens.iter().filter(|stored| self.facts.registry.find(stored.token.hash) != Some(stored))
         {
             stored.check_mergeable(self.facts.now_micros).map_err(TokenRefusal::Invalid)?;
-            match self.find(stored.token.hash) {
+            match self.index.find(stored.token.hash) {
                 None if stored.line.is_none() => self.report(EffectKind::Create, &stored.token),
                 Some(old) if old.token != stored.token && (stored.line.is_none() || stored.line == old.line) => {
                     self.report(EffectKind::Update, &stored.token);
