@@ -134,6 +134,7 @@ pub(crate) fn check_down_keeps_backups(bed: &AwsTestBed, kvctl: &dyn Fn(&str) ->
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn down_keeps_backups_in_the_bucket_and_up_reuses_it() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.enforce_printed_policy("");

@@ -18,7 +18,7 @@ use crate::sample::pick_evenly;
 
 const DEFAULT_SEED_COUNT: u64 = 1;
 /// The number of single faults tested by default.
-const SAMPLED_FAULTS: usize = 8;
+const SAMPLED_FAULTS: usize = 4;
 const PARALLEL_BEDS: usize = 2;
 /// Acceptable exit codes under faults. After each, completed work is kept and the command can be rerun.
 const ACCEPTED_EXIT_CODES: [i32; 6] = [0, 1, 11, 12, 14, 15];

@@ -15,7 +15,7 @@ use crate::proxy::{FaultEffect, FaultRule, Trigger};
 use crate::sample::is_deep_run;
 use crate::state;
 
-const SAMPLED_ROUNDS: usize = 3;
+const SAMPLED_ROUNDS: usize = 2;
 const PARALLEL_BEDS: usize = 2;
 
 fn kill_at_call_rules(index: usize) -> Vec<FaultRule> {

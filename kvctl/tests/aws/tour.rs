@@ -93,6 +93,7 @@ fn is_installed() -> bool {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn tour_runs_as_printed_with_real_nodes() {
     if !is_installed() || !["ip", "curl"].into_iter().all(testkit::requires) {
         return;

@@ -293,6 +293,7 @@ fn every_key_has_a_case() {
 }
 
 #[test]
+#[ignore = "deep: plans"]
 fn sample_of_keys_follows_the_rule() {
     let is_sampled = |case: &&KeyCase| {
         ["tokens:", "client_cidrs:", "deletion_protection:", "backups:"].iter().any(|key| case.after.starts_with(key))

@@ -169,6 +169,7 @@ fn leaves_what_needs_more(schedule: &Schedule<'_>) {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn repair_only_replaces_a_terminated_instance_until_down() {
     let Some(bed) = AwsTestBed::start() else { return };
     let kvctl = |line: &str, rules| bed.kvctl_with(line, rules, 0);

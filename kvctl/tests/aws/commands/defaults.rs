@@ -162,6 +162,7 @@ fn node_keys_cannot_be_read_from_another_vpc() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn hidden_interface_keeps_its_address_and_is_named_when_it_blocks_down() {
     let Some(bed) = AwsTestBed::start() else { return };
     let client = bed.client();

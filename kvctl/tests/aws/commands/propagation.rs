@@ -60,6 +60,7 @@ fn run_through_stale_answers(bed: &AwsTestBed, chance: f64, seed: u64) {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn up_and_down_work_through_stale_answers() {
     let Some(bed) = AwsTestBed::start() else { return };
     run_through_stale_answers(&bed, 1.0, 0);

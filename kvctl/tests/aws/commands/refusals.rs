@@ -193,6 +193,7 @@ fn preflight_rejects_binary_for_wrong_architecture() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn public_load_balancer_with_only_private_clients_is_refused_where_it_would_begin() {
     let Some(bed) = AwsTestBed::start() else { return };
     let run = |keys: &str, command: &str| {

@@ -112,6 +112,7 @@ fn check_question_and_failure(engine: &str) {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn sdk_engine_names_the_region_and_the_cost_of_a_failure() {
     check_question_and_failure("sdk");
 }

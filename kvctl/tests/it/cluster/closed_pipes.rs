@@ -241,6 +241,7 @@ fn closed_pipes_change_no_result_on_keys_credentials_or_reports() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn closed_pipes_change_no_result_on_nodes() {
     check(NODES);
 }

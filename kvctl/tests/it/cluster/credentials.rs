@@ -24,6 +24,7 @@ fn run_scenario(fakes_clock: bool, scenario: fn(&ScenarioCluster<'_>)) {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn load_watch_and_lock_survive_a_rotation_of_everything() {
     run_scenario(false, credential_scenarios::rotate_everything_under_load);
 }

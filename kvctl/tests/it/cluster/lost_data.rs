@@ -54,6 +54,7 @@ fn lost_stores_are_restored_or_replaced_only_on_request() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn restored_cluster_serves_no_client_until_its_restore_is_finished_or_abandoned() {
     let local = LocalTestCluster::started();
     local.succeeds("kv put greeting hello");

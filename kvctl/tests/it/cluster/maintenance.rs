@@ -38,6 +38,7 @@ pub(super) fn restarted_since(local: &LocalTestCluster, before: &BTreeMap<String
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn settings_and_a_stop_work_as_the_manual_shows_and_fail_no_request() {
     let local = LocalTestCluster::started();
     let load = start_load(&local);

@@ -5,6 +5,7 @@ use std::process::Stdio;
 use super::local::LocalTestCluster;
 
 #[test]
+#[ignore = "deep: commands"]
 fn reclaiming_shrinks_every_store_without_failed_requests() {
     let local = LocalTestCluster::started();
     std::fs::write(local.path("value"), vec![b'x'; 1_000_000]).expect("written");

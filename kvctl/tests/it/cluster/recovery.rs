@@ -46,23 +46,14 @@ impl WalkedCluster for LocalWalk {
     }
 }
 
-fn walk_for(duration: Duration) {
+#[test]
+#[ignore = "deep: walks"]
+fn advice_leads_back_to_health_on_a_long_walk() {
     let local = LocalTestCluster::started();
     let (endpoints, ..) = local.credentials();
     let addresses = [0, 1, 2].map(|index| endpoints[index].trim_start_matches("https://").parse().expect("an address"));
     let layout = local.succeeds("cluster spec");
-    walk::run(LocalWalk { local, layout }, addresses, || (), duration);
-}
-
-#[test]
-fn advice_leads_back_to_health_on_a_short_walk() {
-    walk_for(Duration::from_secs(60));
-}
-
-#[test]
-#[ignore = "deep: walks"]
-fn advice_leads_back_to_health_on_a_long_walk() {
-    walk_for(Duration::from_secs(600));
+    walk::run(LocalWalk { local, layout }, addresses, || (), Duration::from_secs(600));
 }
 
 #[test]

@@ -120,6 +120,7 @@ fn messages_name_the_real_cause() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn roll_takes_one_row_for_each_node() {
     let local = LocalTestCluster::started();
     for columns in WIDTHS {

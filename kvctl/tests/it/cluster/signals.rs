@@ -92,6 +92,7 @@ const CASES: [SignalCase; 10] = [
 ];
 
 #[test]
+#[ignore = "deep: commands"]
 fn each_signal_stops_each_command_without_a_held_lock_or_a_drained_node() {
     let local = LocalTestCluster::new();
     fs::write(local.path("four.yaml"), "zones: [{name: a}, {name: b}, {name: c, nodes: 2}]").expect("written");

@@ -129,6 +129,7 @@ fn standard_input_leaves_the_selected_cluster_untouched() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn a_context_leaves_the_selected_cluster_untouched() {
     check_selected_cluster_is_untouched(Selector::Context);
 }

@@ -190,6 +190,7 @@ fn a_revocation_reaches_a_node_that_was_down_and_works_without_a_quorum() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn a_node_with_an_empty_store_refuses_no_token_until_it_has_merged_a_quorum() {
     let local = LocalTestCluster::started();
     let in_file = add_line(&local.dir().join("tokens"), "in-file");

@@ -151,6 +151,7 @@ fn the_whole_path_passes_with_the_sdk() {
 }
 
 #[test]
+#[ignore = "deep: whole-aws"]
 fn the_whole_path_passes_with_terraform() {
     run_whole_path("terraform");
 }

@@ -21,6 +21,7 @@ fn refuted_healthy_while_no_disk_takes_writes() {
 }
 
 #[test]
+#[ignore = "deep: kvsim"]
 fn refuted_healthy_between_the_hangs_of_two_disks() {
     let crawling = [SECOND, Disk(B1, Fault::Crawling), Disk(C1, Fault::Crawling), LASTING, LASTING];
     let steps = [&crawling[..], &all_disks(Fault::None), &[LASTING, ExpectHealthy]].concat();

@@ -51,6 +51,7 @@ fn refuted_hints_of_a_stale_partition() {
 
 /// The slow c2 finishes its writes only after it was removed and the tombstones of their keys were dropped.
 #[test]
+#[ignore = "deep: kvsim"]
 fn refuted_a_returning_node_that_serves_its_late_writes() {
     let stalls = [SECOND, Disk(C2, Fault::Slow), PutCold(A1), Pause(C2), WaitMillis(9000)];
     let leaves = [Remove(C2), AwaitStableRing, DeleteCold(A1), Compact, WaitMillis(16_000)];

@@ -79,6 +79,7 @@ fn refuted_a_second_stamp_after_one_refusal() {
 
 /// Half of the clients use nodes that hold no copy of the key.
 #[test]
+#[ignore = "deep: kvsim"]
 fn refuted_offers_on_a_busy_key() {
     let pause = |node| [ExpectPrompt, WaitMillis(3500), Excuse(node), Pause(node), WaitMillis(1500), Resume(node)];
     let plan = Plan { members: 6, hosts: 6, ..scripted_plan(PUTTERS, &[A1, B1, C1].map(pause).concat()) };
@@ -95,6 +96,7 @@ fn puts_succeed_just_after_a_clock_is_set() {
 }
 
 #[test]
+#[ignore = "deep: kvsim"]
 fn ring_changes_fail_no_put() {
     let workload = Workload { hot_keys: 200, most_pause_millis: 5, ..PUTTERS };
     let steps =

@@ -31,6 +31,7 @@ fn check_growth(size: ClusterSize) {
 }
 
 #[test]
+#[ignore = "deep: kvsim"]
 fn costs_of_a_node_stay_level_at_24_nodes() {
     check_growth(ClusterSize { nodes: 24, partitions: 32 });
 }
