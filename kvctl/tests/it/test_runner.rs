@@ -162,7 +162,7 @@ fn changed_files_select_the_parts_that_cover_them() {
         ("mkdir -p kvctl/mirrored && touch 'kvctl/mirrored/a b'", "test, test-rest"),
         (
             "mkdir -p kvctl/src/data && touch kvctl/src/data/mirror.rs",
-            "test, test-rest, test-deep PARTS=resume upgrade mirror",
+            "test, test-rest, test-deep PARTS=resume commands upgrade mirror",
         ),
         (r#"echo '#[ignore = "deep: aws-commands"]' >new.rs"#, "test, test-deep PARTS=aws-commands"),
         (

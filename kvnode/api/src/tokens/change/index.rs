@@ -1,4 +1,6 @@
-//! Finds accepted secrets by hash, name or id, so that a file with many tokens is not compared with each of them.
+//! Finds accepted secrets by hash, name or id, so that a file's entries are not compared with every secret.
+//!
+//! The index only narrows the search. Its callers decide which of the related secrets belong to a token.
 
 use std::collections::{BTreeMap, BTreeSet};
 
