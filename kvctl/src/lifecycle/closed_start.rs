@@ -10,6 +10,7 @@ use kvnode_api::types::HealthDocument;
 use super::options::UpOptions;
 use super::unfinished::Unfinished;
 use crate::error::CommandError;
+use crate::nodes::probe;
 use crate::session::Session;
 use crate::state::ClusterDir;
 use crate::state::restore::RestoreRecord;
@@ -65,6 +66,8 @@ pub(crate) fn wanted_mark(dir: &ClusterDir, up: &UpOptions, is_new: bool) -> Opt
 pub(crate) async fn open(session: &Session, client: &Client) -> Result<bool, CommandError> {
     let was_closed = !client.open_cluster().await?.already;
     if was_closed {
+        // An `up` that finishes the restore does not repeat a probe that was interrupted.
+        probe::delete_leftover_keys(client).await;
         session.ui.note("the cluster is open to clients");
     }
     Ok(was_closed)

@@ -4,9 +4,10 @@
 //! keys are deleted afterwards.
 
 use bytes::Bytes;
+use formats::backup::decode_key;
 use futures_util::future::{join_all, try_join_all};
 use infra::topology::NodeName;
-use kvclient::{Client, Consistency, Options, PutOptions};
+use kvclient::{Client, Consistency, ListQuery, Options, PutOptions};
 use kvnode_runtime::clock;
 
 /// The prefix of probe keys.
@@ -46,6 +47,13 @@ pub(crate) async fn write_and_read(nodes: &[(&NodeName, &Client)]) -> Result<(),
     // Errors are ignored: the next probe overwrites a leftover key.
     join_all(deletes).await;
     outcome
+}
+
+/// Deletes the keys of a probe that was interrupted. Errors are ignored, as they are at the end of a probe.
+pub(crate) async fn delete_leftover_keys(client: &Client) {
+    let Ok(leftovers) = client.list(&ListQuery { prefix: PREFIX.into(), ..ListQuery::default() }).await else { return };
+    let keys = Vec::from_iter(leftovers.items.iter().map(|item| decode_key(&item.key)));
+    join_all(keys.iter().map(|key| client.delete(key, QUORUM))).await;
 }
 
 fn probe_key(writer: &NodeName) -> Vec<u8> {

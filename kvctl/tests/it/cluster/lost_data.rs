@@ -21,6 +21,8 @@ fn delete_stores(local: &LocalTestCluster) {
 fn lost_stores_are_restored_or_replaced_only_on_request() {
     let local = LocalTestCluster::started();
     local.succeeds("kv put greeting hello");
+    // What an interrupted probe leaves. The restored cluster must not list it.
+    local.succeeds("kv put kvctl.probe/d1 leftover");
     std::fs::write(local.path("app"), local.succeeds("token create app")).expect("written");
     let pids = local.pids();
     delete_stores(&local);
