@@ -31,7 +31,7 @@ GROWTH = 10
 MAX_REQUEST_RATIO = 2
 MAX_TASK_RATIO = 15
 # The tasks that kvctl carries out have a stricter limit, in clusters whose data fits the cache.
-BULK_TASKS = ("import", "backup", "prefix delete", "restore")
+BULK_TASKS = ("import", "backup", "prefix delete", "restore", "up --restore-from")
 MAX_BULK_TASK_RATIO = 11
 MAX_KVCTL_MEMORY_RATIO = 1.5
 VALUE_BYTES = 200
@@ -178,6 +178,17 @@ class Cluster:
         if stored < self.keys:
             raise RuntimeError(f"the restore has stored {stored} of {self.keys} keys")
 
+    def recover(self) -> None:
+        """Starts a new cluster from the backup, as after an outage."""
+        self.store.stop()
+        self.store.pids = []
+        self.store.backup_to_restore = self.backup_file
+        with self.timing("up --restore-from"):
+            self.store.start()
+        stored = json.loads(self.kvctl("kv", "count", ""))["count"]
+        if stored < self.keys:
+            raise RuntimeError(f"the new cluster has {stored} of {self.keys} keys")
+
     def repair(self) -> None:
         with self.timing("repair"):
             self.kvctl("repair")
@@ -209,7 +220,11 @@ def measure_clusters(clusters: list[Cluster]) -> None:
         for cluster in clusters * ROUNDS:
             found = measure(cluster.store, connections=16, warmup=1, **load)
             cluster.samples[f"{name}, CPU µs"].append(found["cpu"])
-    for task in (Cluster.repair, Cluster.rebuild, Cluster.delete_sessions, Cluster.restore):
+    tasks = [Cluster.repair, Cluster.rebuild, Cluster.delete_sessions, Cluster.restore]
+    # A new cluster starts with the default cache.
+    if clusters[0].part.cache_mib is None:
+        tasks.append(Cluster.recover)
+    for task in tasks:
         for cluster in clusters:
             task(cluster)
 
