@@ -3,11 +3,12 @@
 //! Every node writes its own key and then reads all the keys, which exposes a node that serves a separate ring. The
 //! keys are deleted afterwards.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
-use formats::backup::decode_key;
 use futures_util::future::{join_all, try_join_all};
 use infra::topology::NodeName;
-use kvclient::{Client, Consistency, ListQuery, Options, PutOptions};
+use kvclient::{Client, Consistency, Options, PutOptions};
 use kvnode_runtime::clock;
 
 /// The prefix of probe keys.
@@ -49,14 +50,15 @@ pub(crate) async fn write_and_read(nodes: &[(&NodeName, &Client)]) -> Result<(),
     outcome
 }
 
-/// Deletes the keys of a probe that was interrupted. Errors are ignored, as they are at the end of a probe.
+/// Deletes the keys that an interrupted probe may have left: one for each node, and no others under the prefix. Errors
+/// are ignored, as they are at the end of a probe.
 pub(crate) async fn delete_leftover_keys(client: &Client) {
-    let Ok(leftovers) = client.list(&ListQuery { prefix: PREFIX.into(), ..ListQuery::default() }).await else { return };
-    let keys = Vec::from_iter(leftovers.items.iter().map(|item| decode_key(&item.key)));
+    let Ok(cluster) = client.cluster().await else { return };
+    let keys = Vec::from_iter(cluster.nodes.iter().map(|node| probe_key(&node.name)));
     join_all(keys.iter().map(|key| client.delete(key, QUORUM))).await;
 }
 
-fn probe_key(writer: &NodeName) -> Vec<u8> {
+fn probe_key(writer: &impl Display) -> Vec<u8> {
     format!("{PREFIX}{writer}").into_bytes()
 }
 

@@ -21,8 +21,9 @@ fn delete_stores(local: &LocalTestCluster) {
 fn lost_stores_are_restored_or_replaced_only_on_request() {
     let local = LocalTestCluster::started();
     local.succeeds("kv put greeting hello");
-    // What an interrupted probe leaves. The restored cluster must not list it.
-    local.succeeds("kv put kvctl.probe/d1 leftover");
+    // An interrupted probe leaves the first key. The second is not named after a node, so it must be restored.
+    local.succeeds("kv put kvctl.probe/a1 leftover");
+    local.succeeds("kv put kvctl.probe/notes kept");
     std::fs::write(local.path("app"), local.succeeds("token create app")).expect("written");
     let pids = local.pids();
     delete_stores(&local);
@@ -41,7 +42,7 @@ fn lost_stores_are_restored_or_replaced_only_on_request() {
     local.follow_hint(&refusal, "to restore it: ");
     assert_eq!(local.succeeds("kv get greeting --token-file app"), "hello");
     local.succeeds("cluster up --start-empty");
-    assert_eq!(local.succeeds("kv list"), "greeting\n", "the flag deletes nothing");
+    assert_eq!(local.succeeds("kv list"), "greeting\nkvctl.probe/notes\n", "the flag deletes nothing");
 
     // An earlier release, or a kvctl that was killed, may have left empty stores.
     local.succeeds("cluster down");
@@ -187,6 +188,7 @@ fn advice_brings_back_a_stopped_cluster_without_data() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn up_stops_early_for_a_running_node_without_files_and_its_advice_works() {
     let local = LocalTestCluster::started();
     local.succeeds("kv put greeting hello");
