@@ -16,8 +16,8 @@ terraform::adoption::
 user_data::volume_tests::
 '
 
-# Process tests of kvnode, for the guarantees of docs/guarantees.md in their order. None of them may need root, or a
-# program besides a shell and the core utilities.
+# Process tests for the guarantees of docs/guarantees.md in their order, and a rolling upgrade under load. None of them may
+# need root, or a program besides a shell and the core utilities.
 guarantee_tests='
 durability::acknowledged_writes_survive_kills_of_all_nodes
 linearizability::histories_under_kills_and_pauses_are_linearizable
@@ -30,6 +30,7 @@ lost_store::corrupt_store_is_quarantined_and_does_not_vote_until_rebuilt
 watch::watch_survives_replica_and_serving_node_failures
 updates::a_lock_keeps_its_results_and_its_versions_increase
 failover::stalls::every_kind_of_write_succeeds_while_the_first_replica_is_paused
+cluster::rolling::upgrade_by_zone_fails_no_request
 '
 
 # Under the same rule: README's commands, `verify` on plans, and the checks that only read sources and documents.
@@ -37,7 +38,6 @@ command_tests='
 readme::
 security_groups::comment_lists_new_openings_and_all_changes
 security_groups::no_format_shows_a_sensitive_address
-cluster::rolling::upgrade_by_zone_fails_no_request
 keys::backup::
 architecture::
 documents::

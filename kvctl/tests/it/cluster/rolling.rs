@@ -16,6 +16,8 @@ use super::local::LocalTestCluster;
 
 /// The number of clients in the rolling restart guarantee.
 const CLIENTS: usize = 64;
+/// Ample time for the nodes to stop reporting the stalls that the load has caused.
+const STALLS_FORGOTTEN: Duration = Duration::from_secs(120);
 /// The variable with the path of the previous release's kvnode, next to its kvctl. `.ci/previous.sh` builds both.
 const PREVIOUS_KVNODE_VAR: &str = "KVSTORE_PREVIOUS_KVNODE";
 
@@ -29,10 +31,19 @@ fn run_roll(local: &LocalTestCluster, load: &BackgroundLoad, line: &str) -> (Dur
     let after = local.pids();
     assert_eq!(before.len(), after.len());
     assert!(before.iter().all(|(node, pid)| after[node] != *pid), "every node was restarted: {before:?}, {after:?}");
-    local.exits(0, "cluster status");
+    assert_healthy_or_stalling(local);
     // Informational, so a closed stream is ignored.
     drop(writeln!(std::io::stderr(), "kvctl {line}: {:.1} s", (ended - begun).as_secs_f64()));
     (begun, ended)
+}
+
+/// The load can saturate the machine's CPUs, and the nodes then rightly report that they stall. No other finding passes.
+#[track_caller]
+fn assert_healthy_or_stalling(local: &LocalTestCluster) {
+    let status = local.run("cluster status");
+    let findings: Vec<&str> = status.stdout.lines().filter(|line| line.starts_with('✘')).collect();
+    let only_stalls = !findings.is_empty() && findings.iter().all(|line| line.contains(" stalls repeatedly"));
+    assert!(status.exit == 0 || (status.exit == 10 && only_stalls), "kvctl cluster status: {status}");
 }
 
 /// Like [`run_roll`], but also asserts that no request failed.
@@ -104,6 +115,7 @@ fn upgrade_by_zone_fails_no_request() {
     let (local, load) = start_cluster_under_load();
     upgrade_without_failures(&local, &load, &current_binary());
     load.finish().assert_linearizable();
+    testkit::wait::within(STALLS_FORGOTTEN, "healthy without the load", || local.run("cluster status").exit == 0);
 }
 
 #[test]
