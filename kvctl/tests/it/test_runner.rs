@@ -167,7 +167,7 @@ fn changed_files_select_the_parts_that_cover_them() {
         (r#"echo '#[ignore = "deep: aws-commands"]' >new.rs"#, "test, test-deep PARTS=aws-commands"),
         (
             "git mv kvnode/src/storage/old.rs new.rs",
-            "test, test-rest, test-deep PARTS=storage kvsim faults churn upgrade",
+            "test, test-rest, test-deep PARTS=storage kvsim faults churn daemon upgrade",
         ),
     ];
     for (change, expected) in cases {

@@ -234,6 +234,7 @@ pub(crate) async fn tls_stream(cluster: &ProcessCluster) -> Option<tokio_rustls:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: daemon"]
 async fn slow_request_head_times_out() {
     let cluster = ProcessCluster::start().await;
     let mut stream = tls_stream(&cluster).await.expect("a connection");

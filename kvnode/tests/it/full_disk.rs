@@ -219,6 +219,7 @@ async fn repairs_stop_at_the_hard_floor() {
 }
 
 #[tokio::test]
+#[ignore = "deep: daemon"]
 async fn filled_disk_still_starts_reads_deletes_and_reclaims() {
     const KEYS: usize = 520;
     for (disk, config) in disks(400) {
@@ -334,6 +335,7 @@ async fn engine_recovers_from_full_disk_without_data_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: daemon"]
 async fn disk_that_is_full_of_expired_values_frees_itself() {
     for engine in Engine::ON_DISK {
         let Some(disk) = SmallDisk::mount("tmpfs", 600) else { return };

@@ -28,6 +28,7 @@ const STOP_WITH_HUNG_DISK: &str = r#"
 "#;
 
 #[tokio::test]
+#[ignore = "deep: daemon"]
 async fn node_with_a_hung_disk_exits_with_the_cause() {
     if testkit::requires("cc") {
         shell_host::run(&format!("cc -shared -fPIC -o faults.so '{LIBRARY_SOURCE}'{STOP_WITH_HUNG_DISK}")).await;

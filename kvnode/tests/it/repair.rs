@@ -31,6 +31,7 @@ async fn miss_writes(cluster: &mut ProcessCluster, keys: std::ops::Range<usize>)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: daemon"]
 async fn anti_entropy_repairs_writes_whose_hints_were_lost() {
     let mut cluster = ProcessCluster::start().await;
     let expected = miss_writes(&mut cluster, 0..200).await;

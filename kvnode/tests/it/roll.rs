@@ -174,6 +174,7 @@ pub(crate) async fn restart(cluster: &mut ProcessCluster, index: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: daemon"]
 async fn a_roll_of_all_nodes_fails_no_request_and_loses_no_write() {
     let seed: u64 = rand::random();
     let mut cluster = ProcessCluster::start_six().await;

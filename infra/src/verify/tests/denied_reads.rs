@@ -12,7 +12,7 @@ use crate::verify::snapshot::{Snapshot, SnapshotQuery, UnseenQuery};
 use crate::verify::verify;
 
 /// Only one in this many defects is tested, unless `KVSTORE_DEEP=1` is set.
-const SAMPLE_STRIDE: usize = 8;
+const SAMPLE_STRIDE: usize = 32;
 
 fn deny_kind(snapshot: &mut Snapshot, kind: Kind) {
     snapshot.observed.found.retain(|found| found.kind() != kind);

@@ -30,6 +30,7 @@ fn findings_after_repair(fixture: &VerifyFixture) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "deep: repairs"]
 fn one_fix_run_repairs_acl_and_route_defects() {
     let lines = [include_str!("defects/nacls.txt"), include_str!("defects/network.txt")];
     let lines = lines.iter().flat_map(|text| text.lines()).filter(|line| line.contains("=>") && !line.contains('?'));

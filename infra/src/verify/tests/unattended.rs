@@ -6,6 +6,7 @@ use crate::plan::{NodeRepairs, RepairAction, RepairFacts};
 use crate::resource::{Kind, Reference};
 
 #[test]
+#[ignore = "deep: repairs"]
 fn idle_run_names_exactly_the_nodes_that_would_not_return() {
     let mut outcomes = [0, 0];
     let mut wrong = Vec::new();

@@ -108,6 +108,7 @@ fn token_apply_changes_the_cluster_of_its_file_or_an_endpoint() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn a_hint_selects_the_same_cluster_in_the_same_environment() {
     let mut invoker = Invoker::new();
     let cases = all_cases();

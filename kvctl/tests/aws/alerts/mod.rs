@@ -59,6 +59,7 @@ pub(crate) fn check_added_subscription_survives(bed: &AwsTestBed, kvctl: impl Fn
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn failed_up_leaves_no_alarm_muted() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "alerts: ops@example.com\n");

@@ -163,6 +163,7 @@ fn review_apply_and_detect_drift<const TERRAFORM: bool>() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn workflow_applies_what_was_reviewed() {
     review_apply_and_detect_drift::<false>();
 }

@@ -12,6 +12,7 @@ const FAILED: &str = "[ 99.0] cloud-init[812]: An error occurred (AccessDeniedEx
                       [190.0] cloud-init[812]: 2026-01-01T00:03:10Z kvstore: FAILED in step secrets: gave up\r\n";
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn failed_boot_reports_step_and_log() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.client().configure(&json!({ "target_health": "unhealthy", "console": format!("{STARTED}{FAILED}") }));

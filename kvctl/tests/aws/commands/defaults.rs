@@ -22,6 +22,7 @@ fn deny(bed: &AwsTestBed, action: &str, resource: &str) {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn omitted_backups_mean_the_recorded_choice() {
     let Some(bed) = AwsTestBed::start() else { return };
     let has_backups = |keys: &str| {
@@ -64,6 +65,7 @@ pub(crate) fn check_prerequisites_come_first(bed: &AwsTestBed, engine: &str, kvc
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn refused_state_bucket_stops_a_change_unless_the_operator_works_alone() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, ONE_NODE);
@@ -81,6 +83,7 @@ fn refused_state_bucket_stops_a_change_unless_the_operator_works_alone() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn refused_role_or_backup_bucket_leaves_nothing_that_is_billed() {
     let Some(bed) = AwsTestBed::start() else { return };
     check_prerequisites_come_first(&bed, "sdk", |line| bed.kvctl(line));
@@ -156,6 +159,7 @@ pub(crate) fn check_keys_stay_in_the_vpc(bed: &AwsTestBed, engine: &str, kvctl: 
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn node_keys_cannot_be_read_from_another_vpc() {
     let Some(bed) = AwsTestBed::start() else { return };
     check_keys_stay_in_the_vpc(&bed, "sdk", |line| bed.kvctl(line));

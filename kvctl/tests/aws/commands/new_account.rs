@@ -58,6 +58,7 @@ fn account_without_load_balancers_gets_settings_that_work() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn settings_that_a_refusal_prints_pass_the_preflight() {
     let Some(bed) = AwsTestBed::start() else { return };
     for (region, vcpus, addresses) in [
@@ -124,6 +125,7 @@ fn shared_vpc_uses_no_quota_and_does_not_show_the_accounts_setting() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn first_launch_waits_for_the_validation_of_the_account() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "zones: [us-east-1a]\nreplicas: 1\naccept_zone_outage: true\n");

@@ -21,6 +21,7 @@ const COMMANDS: [(&str, [i32; 3]); 8] = [
 ];
 
 #[test]
+#[ignore = "deep: aws"]
 fn json_output_is_one_document_and_jsonl_ends_with_exit_code() {
     let Some(bed) = AwsTestBed::start() else { return };
     for (when, change) in [(0, None), (1, Some(UP)), (2, Some(DOWN))] {
@@ -46,6 +47,7 @@ fn json_output_is_one_document_and_jsonl_ends_with_exit_code() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn closed_pipes_change_no_exit_code_or_effect() {
     let Some(bed) = AwsTestBed::start() else { return };
     let closed_pipe = || std::io::pipe().expect("a pipe").1;
@@ -69,6 +71,7 @@ fn assert_event_stream(bed: &AwsTestBed, line: &str, exit: i32) {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn status_distinguishes_absent_healthy_drifted_and_unknown() {
     let Some(bed) = AwsTestBed::start() else { return };
     let verdict = |exit: i32| {
@@ -92,6 +95,7 @@ fn status_distinguishes_absent_healthy_drifted_and_unknown() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn list_shows_cluster_between_up_and_down() {
     let Some(bed) = AwsTestBed::start() else { return };
     let listed = |exists: bool| {

@@ -123,6 +123,7 @@ fn printed_policy_denies_other_clusters_state_and_secrets() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn name_that_another_policy_reaches_is_refused_only_for_a_new_cluster() {
     let Some(bed) = AwsTestBed::start() else { return };
     for (keys, reach) in [

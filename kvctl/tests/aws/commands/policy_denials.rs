@@ -41,6 +41,7 @@ fn check_policies(bed: &AwsTestBed, policies: &[(&str, Value)]) -> BTreeSet<Stri
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn every_statement_is_supported_by_aws_and_limited_to_the_cluster() {
     let Some(bed) = AwsTestBed::start() else { return };
     let mut policies = Vec::new();

@@ -9,6 +9,7 @@ use crate::network::reference_lines;
 use crate::proxy::{FaultEffect, FaultRule, Trigger};
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn late_tag_new_bucket_and_repeated_deletion_stop_nothing() {
     let Some(bed) = AwsTestBed::start() else { return };
     let empty = bed.inventory().lines;
@@ -78,6 +79,7 @@ fn up_and_down_work_through_many_mixtures_of_stale_answers() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn propagated_route_is_left_alone() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);

@@ -83,6 +83,7 @@ fn preflight_reports_insufficient_quota() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn vcpu_quota_counts_leaving_nodes_but_not_replaced_instances() {
     let Some(bed) = AwsTestBed::start() else { return };
     let plan = "cluster plan -f cluster.yaml";
@@ -227,6 +228,7 @@ fn public_load_balancer_with_only_private_clients_is_refused_where_it_would_begi
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn advice_after_a_failed_down_deletes_what_was_asked_for() {
     let Some(bed) = AwsTestBed::start() else { return };
     let empty = bed.inventory().lines;

@@ -76,6 +76,7 @@ fn invalid_or_foreign_plan_file_is_refused() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn up_and_down_require_confirmation() {
     let Some(bed) = AwsTestBed::start() else { return };
     run_expecting_refusal(&bed, "cluster up --provider aws", Vec::new(), 13, &["--yes"]);

@@ -86,6 +86,7 @@ fn verbose_plan_lists_every_creation_as_a_pipe_does() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn status_names_differences_and_ids_in_json_and_in_a_pipe() {
     let Some(bed) = AwsTestBed::start() else { return };
     let up: Value = serde_json::from_str(&bed.kvctl(&format!("{UP} -o json")).exits(0).stdout).expect("a document");

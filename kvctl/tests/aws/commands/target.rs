@@ -31,6 +31,7 @@ fn select_context(bed: &AwsTestBed, name: &str, provider: &str, location: &serde
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn every_selector_leaves_the_selected_aws_cluster_untouched() {
     let Some(bed) = AwsTestBed::start() else { return };
     fs::write(bed.file(SECOND_FILE), record_cluster(&bed, SECOND, "222222222222")).expect("written");

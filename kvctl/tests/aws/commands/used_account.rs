@@ -178,6 +178,7 @@ fn deregistered_image_blocks_nothing_and_a_failed_down_names_its_cost() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn foreign_endpoint_keeps_only_free_resources() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, ONE_NODE);
@@ -205,6 +206,7 @@ fn foreign_endpoint_keeps_only_free_resources() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn down_names_the_snapshots_that_it_leaves() {
     let Some(bed) = AwsTestBed::start() else { return };
     let client = bed.client();

@@ -4,6 +4,7 @@ use super::DriftCall::{Ec2, Elb, Wait};
 use super::{DriftCase, check_all};
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn plan_reverts_vpc_drift() {
     check_all(&VPC_EDITS);
 }

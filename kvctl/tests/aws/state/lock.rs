@@ -28,6 +28,7 @@ fn once(actions: &'static str, effect: FaultEffect) -> Vec<FaultRule> {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn lock_excludes_other_operators_and_loses_no_revocation() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "");

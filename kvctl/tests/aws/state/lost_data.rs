@@ -64,6 +64,7 @@ pub(crate) fn lose_all_volumes(bed: &AwsTestBed, engine: &str, kvctl: impl Fn(&s
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn lost_volumes_are_replaced_only_on_request() {
     let Some(bed) = AwsTestBed::start() else { return };
     lose_all_volumes(&bed, "sdk", |line| bed.kvctl(line));
@@ -96,6 +97,7 @@ fn only_an_unfinished_first_up_or_a_deletion_permits_a_fresh_start() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn status_without_the_nodes_rests_on_the_load_balancer() {
     let Some(bed) = AwsTestBed::start() else { return };
     let check = |exit, start: &str| {

@@ -203,6 +203,7 @@ fn lost_secrets_are_replaced_and_a_colleague_finishes_a_rotation() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn a_new_machine_finds_the_clusters_of_the_account() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "");

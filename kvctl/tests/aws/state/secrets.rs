@@ -84,6 +84,7 @@ fn new_cluster_is_shared_and_read_only_roles_get_no_secret() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn only_a_new_cluster_gets_declared_tokens_without_its_nodes() {
     let Some(bed) = AwsTestBed::start() else { return };
     let declare =
@@ -199,6 +200,7 @@ fn secrets_in_parameter_store_are_fetched_and_change_only_after_they_have_moved(
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn share_without_secrets_manager_stores_no_secret_in_parameter_store() {
     let Some(bed) = AwsTestBed::start() else { return };
     write_spec(&bed, "share_secrets: false\n");

@@ -59,6 +59,7 @@ fn compare_engines(lab: &TerraformTestBed, more: &str, exit: i32) -> String {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn both_engines_plan_the_same() {
     let Some(lab) = TerraformTestBed::start() else { return };
     let run = lab.kvctl("compare engines");

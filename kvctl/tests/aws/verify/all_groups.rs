@@ -99,6 +99,7 @@ fn a_plan_is_checked_with_waivers_baselines_and_sarif() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn an_allow_list_applies_to_an_account_and_to_a_cluster() {
     let Some(bed) = AwsTestBed::start() else { return };
     let write = |more: &str| {

@@ -6,6 +6,7 @@ use crate::commands::networks::create_existing_vpc;
 use crate::harness::AwsTestBed;
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn matrix_and_picture_show_what_the_owner_of_a_vpc_blocks() {
     let Some(bed) = AwsTestBed::start() else { return };
     let (vpc, acl) = create_existing_vpc(&bed);

@@ -127,6 +127,7 @@ fn fix_repairs_defects_and_changes_nothing_else() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn fix_closes_ssh_although_tagging_a_restored_rule_is_denied() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);
@@ -169,6 +170,7 @@ fn fix_can_be_undone_and_reapplied() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn fix_ignores_equivalent_rules_and_refuses_terraform_cluster() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);
@@ -216,6 +218,7 @@ fn verifying_nine_nodes_makes_bounded_read_only_calls() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn widening_load_balancer_access_prints_a_warning() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);

@@ -26,6 +26,7 @@ pub(super) fn sarif_errors(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn sarif_jsonl_junit_and_markdown_reports_are_valid() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);

@@ -103,6 +103,7 @@ fn exit_code_reflects_threshold_baseline_waivers_and_denied_reads() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn load_balancer_vpc_and_tag_drift_is_reported() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);

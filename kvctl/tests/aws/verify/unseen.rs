@@ -42,6 +42,7 @@ fn share_state_bucket(bed: &AwsTestBed) {
 }
 
 #[test]
+#[ignore = "deep: aws"]
 fn no_denied_read_lets_a_defect_pass_on_a_new_machine() {
     let Some(bed) = AwsTestBed::start() else { return };
     std::fs::write(bed.file("office.yaml"), OFFICE_ONLY).expect("written");
@@ -74,6 +75,7 @@ fn no_denied_read_lets_a_defect_pass_on_a_new_machine() {
 }
 
 #[test]
+#[ignore = "deep: aws-commands"]
 fn propagated_route_counts_only_if_it_diverts_a_flow_and_is_never_removed() {
     let Some(bed) = AwsTestBed::start() else { return };
     bed.kvctl(UP).exits(0);

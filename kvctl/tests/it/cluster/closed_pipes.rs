@@ -236,6 +236,7 @@ fn every_command_has_a_row() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn closed_pipes_change_no_result_on_keys_credentials_or_reports() {
     check(&[KEYS, CREDENTIALS, REPORTS, OTHER_PROVIDERS].concat());
 }

@@ -98,6 +98,7 @@ fn every_condition_has_a_test_case() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn up_restarts_a_node_that_exits_while_it_is_awaited() {
     let bed = ConditionTestBed::new();
     // The second signal ends the process as soon as `up` resumes it.

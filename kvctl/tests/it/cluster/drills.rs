@@ -19,6 +19,7 @@ fn number_at(document: &Value, pointer: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn drills_inject_faults_measure_and_restore_nodes() {
     let local = LocalTestCluster::started();
     let before = local.pids();

@@ -58,6 +58,7 @@ fn a_silent_wait_shows_a_line_on_a_terminal_and_erases_it() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn a_lost_quorum_is_reported_by_doctor_get_and_watch() {
     let local = LocalTestCluster::started();
     local.succeeds("kv put greeting hello");
@@ -102,6 +103,7 @@ fn a_lost_quorum_is_reported_by_doctor_get_and_watch() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn nodes_are_not_removed_by_accident_and_no_data_moves_to_a_dead_node() {
     let local = LocalTestCluster::with_six_nodes();
     write_keys(&local);

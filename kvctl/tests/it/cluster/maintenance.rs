@@ -79,6 +79,7 @@ fn wrong_settings_are_refused_with_their_lines() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn single_replica_is_a_warning_and_needs_consent_to_an_outage() {
     let local = LocalTestCluster::new();
     local.succeeds(&format!("{} --zones a --replicas 1 --accept-zone-outage", local.first_up()));
@@ -104,6 +105,7 @@ fn single_replica_is_a_warning_and_needs_consent_to_an_outage() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn dry_run_of_a_roll_is_refused_if_the_roll_would_get_no_lease() {
     let local = LocalTestCluster::new();
     local.succeeds(&format!("{} --zones a,b,c,d", local.first_up()));

@@ -18,6 +18,7 @@ fn suggested_command<'a>(reported: &'a str, what: &str) -> &'a str {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn second_cluster_does_not_affect_the_first() {
     let local = LocalTestCluster::started();
     let pids = local.pids();
@@ -77,6 +78,7 @@ fn no_data_of_another_cluster_is_lost_after_the_selected_one_is_deleted() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn the_default_cluster_needs_no_name_unless_it_would_replace_a_deleted_one() {
     let local = LocalTestCluster::new();
     local.succeeds(&format!("{} --keep-context", local.first_up()));
@@ -108,6 +110,7 @@ fn a_local_cluster_leaves_the_context_of_its_namesake_alone() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn the_restore_runbook_leaves_a_second_cluster_alone() {
     let local = LocalTestCluster::started();
     local.succeeds("-q kv put owner local");
@@ -132,6 +135,7 @@ fn the_restore_runbook_leaves_a_second_cluster_alone() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn changing_api_port_restarts_nodes_without_failed_writes() {
     let local = LocalTestCluster::started();
     let (pids, [api, ..]) = (local.pids(), free_ports());

@@ -18,6 +18,7 @@ fn write_old_kvnode(path: &Path) {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn running_nodes_before_0_9_0_are_not_changed() {
     let local = LocalTestCluster::new();
     write_old_kvnode(&local.path("old"));

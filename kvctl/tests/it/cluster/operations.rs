@@ -56,6 +56,7 @@ fn tokens_take_effect_on_running_nodes() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn repair_compares_replicas_and_reports_down_node() {
     let local = LocalTestCluster::started();
     local.succeeds("-q kv put open book");
@@ -67,6 +68,7 @@ fn repair_compares_replicas_and_reports_down_node() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn certificates_are_renewed_under_load() {
     let local = LocalTestCluster::started();
     let shown = local.json(0, "certs show");
@@ -146,6 +148,7 @@ fn logs_filter_by_node_and_survive_down() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn bench_reports_consistent_results_and_removes_its_keys() {
     let local = LocalTestCluster::started();
     let users_keys = ["bench/00000001", "bench/watched/1"];

@@ -57,6 +57,7 @@ fn advice_leads_back_to_health_on_a_long_walk() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn node_start_ends_an_outage_unless_another_operator_is_at_work() {
     let local = LocalTestCluster::started();
     set_foreign_lease(&local, 600);
@@ -76,6 +77,7 @@ fn node_start_ends_an_outage_unless_another_operator_is_at_work() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn lease_that_one_node_has_kept_blocks_no_recovery() {
     let local = LocalTestCluster::started();
     set_foreign_lease_on(&local, &[1], 600);

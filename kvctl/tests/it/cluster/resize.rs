@@ -33,6 +33,7 @@ fn sorted_names(names: &Value) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn a_cluster_grows_and_shrinks_with_its_data() {
     let local = LocalTestCluster::started();
     write_keys(&local);
@@ -72,6 +73,7 @@ fn a_cluster_grows_and_shrinks_with_its_data() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn engine_setting_applies_only_to_new_stores() {
     let local = LocalTestCluster::started();
     write_keys(&local);

@@ -52,6 +52,7 @@ pub(super) fn set_lease(local: &LocalTestCluster, nodes: &[usize], id: &str, sec
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn refused_or_failed_roll_leaves_cluster_unchanged() {
     let local = LocalTestCluster::started();
     let pids = local.pids();

@@ -30,6 +30,7 @@ fn curl_a1(local: &LocalTestCluster, runbook: &str) -> (Option<i32>, String) {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn the_printed_probes_work_and_give_up_on_a_paused_node() {
     if !testkit::requires("curl") {
         return;

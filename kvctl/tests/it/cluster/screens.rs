@@ -99,6 +99,7 @@ fn screens_of_a_first_session() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn messages_name_the_real_cause() {
     let local = LocalTestCluster::started();
     let spec = local.succeeds("cluster spec");
@@ -137,6 +138,7 @@ fn roll_takes_one_row_for_each_node() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn answer_to_ctrl_c_stays_above_the_spinner() {
     let local = LocalTestCluster::started();
     let mut roll = TerminalRun::start(&local.command("rolling-restart --dwell 5s"), 100);

@@ -194,6 +194,7 @@ fn sighup_stays_ignored_under_nohup() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn lock_timeout_waits_for_the_holder_and_can_be_interrupted() {
     let local = LocalTestCluster::started();
     let lock = kvnode_runtime::lock_file::take(&local.dir().join("lock")).expect("free");

@@ -114,16 +114,19 @@ fn every_command_has_a_target_case() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn a_name_leaves_the_selected_cluster_untouched() {
     check_selected_cluster_is_untouched(Selector::Name);
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn a_file_leaves_the_selected_cluster_untouched() {
     check_selected_cluster_is_untouched(Selector::File);
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn standard_input_leaves_the_selected_cluster_untouched() {
     check_selected_cluster_is_untouched(Selector::Stdin);
 }

@@ -42,6 +42,7 @@ fn expiry_is_named_and_its_advice_works() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn an_unreachable_host_and_an_old_state_directory_are_reported() {
     let hosts = FakeHosts::new();
     hosts.exits(0, UP);
@@ -67,6 +68,7 @@ fn an_unreachable_host_and_an_old_state_directory_are_reported() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn an_old_state_directory_revives_no_token_and_loses_none() {
     let hosts = FakeHosts::new();
     hosts.exits(0, UP);

@@ -19,6 +19,7 @@ use tokio::task::{AbortHandle, JoinSet};
 type Failure = Box<dyn Error + Send + Sync>;
 
 #[tokio::test]
+#[ignore = "deep: commands"]
 async fn rust_client_passes_the_fault_scenarios() {
     match std::env::var_os("KVSTORE_AGENT") {
         Some(_) => Box::pin(serve_commands()).await,

@@ -133,6 +133,7 @@ fn helpers_are_not_named_kvctl_and_a_guard_that_dies_while_waiting_is_replaced()
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn pipe_readers_finish_under_the_lock_while_helpers_are_stopped_and_daemons_stay() {
     let local = LocalTestCluster::started();
     let script = "setsid sleep 60 >&- & echo $! > pids; sleep 60 & echo $! >> pids

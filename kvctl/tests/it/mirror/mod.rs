@@ -151,6 +151,7 @@ fn mistakes_stop_the_mirror_before_it_does_harm() {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn another_clients_write_stops_a_follower_also_if_it_was_down() {
     let stage = LocalTestCluster::beside_the_default_cluster();
     fill_source(&stage, "app/", 3);

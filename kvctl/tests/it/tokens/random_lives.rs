@@ -179,6 +179,7 @@ fn run_life(seed: u64, steps: usize) {
 }
 
 #[test]
+#[ignore = "deep: commands"]
 fn nodes_accept_exactly_the_live_tokens() {
     run_life(testkit::search::first_seed(), 18);
 }

@@ -130,6 +130,7 @@ async fn a_busy_counter_works_after_a_graceful_restart_of_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "deep: daemon"]
 async fn health_names_a_node_that_pauses_again_and_again() {
     let mut cluster = ProcessCluster::start().await;
     let observer = Endpoint::all(&cluster).remove(1);

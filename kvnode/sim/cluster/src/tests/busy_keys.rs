@@ -70,6 +70,7 @@ fn measure(nodes: usize, request: &SimRequest, clients: usize) -> Tally {
 }
 
 #[test]
+#[ignore = "deep: kvsim"]
 fn writes_that_share_a_proposal_gain_from_more_clients() {
     let others = ["DELETE /v1/kv/key", "PUT /v1/kv/key?ttl=1h", "POST /v1/kv/key?op=increment"].map(SimRequest::new);
     for request in [put(), put().header("if-none-match", "*")].iter().chain(&others) {

@@ -40,6 +40,7 @@ fn refuted_writes_continue_while_all_votes_time_out() {
 }
 
 #[test]
+#[ignore = "deep: kvsim"]
 fn stall_takes_a_node_out_only_while_another_disk_works() {
     let always_ready = [SECOND, ExpectReady([true; 3])].repeat(30);
     let one_left = [Disk(B1, Fault::None), Disk(C1, Fault::None), WaitMillis(10_000), ExpectReady([false, true, true])];

@@ -117,6 +117,7 @@ fn full_node_catches_up_on_deletes() {
 
 /// A needless hedge starts a second proposer. The two slow each other down, which must not cause further hedges.
 #[test]
+#[ignore = "deep: kvsim"]
 fn a_hot_key_over_slow_links_keeps_one_proposer() {
     for seed in 0..4 {
         assert_passes(Plan { seed, ..hot_key_over_slow_links(10, 1000) });
