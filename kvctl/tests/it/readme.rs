@@ -62,6 +62,9 @@ fn shell_with_default_ports() -> Option<Command> {
 
 /// Runs the first screen in a directory that looks like a clone. `cargo` is the command with which make builds.
 fn run_first_screen(release_dir: &Path, cargo: &str) {
+    if !testkit::requires("make") {
+        return;
+    }
     let Some(mut shell) = shell_with_default_ports() else { return };
     let home = TestHome::new();
     let clone = home.path().join("kvstore");
@@ -94,6 +97,9 @@ fn first_screen_runs_with_a_release_build() {
 
 #[test]
 fn make_targets_name_the_local_cluster() {
+    if !testkit::requires("make") {
+        return;
+    }
     for target in ["up", "down", "status"] {
         let mut make = Command::new("make");
         make.args(["--dry-run", target]).current_dir(repository_root()).env_remove("MAKEFLAGS");

@@ -74,6 +74,9 @@ const IMPURE_WITHIN: [&str; 1] = ["infra/src/provider/aws/"];
 
 #[test]
 fn make_build_keeps_aws_feature_after_make_aws() {
+    if !testkit::requires("make") {
+        return;
+    }
     let dir = tempfile::tempdir().expect("a folder");
     let commands = || {
         let mut make = Command::new("make");

@@ -9,7 +9,7 @@ use crate::credential_scenarios::{self, ScenarioCluster, fake_clock_environment}
 const UP: &str = "cluster up -f cluster.yaml --timeout 5m";
 
 fn run_scenario(fakes_clock: bool, scenario: fn(&ScenarioCluster<'_>)) {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     let home = hosts.home.path().to_owned();
     let environment = if fakes_clock { fake_clock_environment(&home) } else { Vec::new() };
     let kvctl = &|line: &str| {
@@ -44,7 +44,7 @@ fn expiry_is_named_and_its_advice_works() {
 #[test]
 #[ignore = "deep: commands"]
 fn an_unreachable_host_and_an_old_state_directory_are_reported() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     hosts.exits(0, UP);
     hosts.exits(0, "token create shop");
     let copied = Command::new("cp").args(["-a", "state", "old"]).current_dir(hosts.home.path()).status();
@@ -70,7 +70,7 @@ fn an_unreachable_host_and_an_old_state_directory_are_reported() {
 #[test]
 #[ignore = "deep: commands"]
 fn an_old_state_directory_revives_no_token_and_loses_none() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     hosts.exits(0, UP);
     let create = |name: &str| {
         fs::write(hosts.home.path().join(name), hosts.run(&format!("token create {name}")).stdout).expect("written");

@@ -28,7 +28,11 @@ struct FakeHosts {
 }
 
 impl FakeHosts {
-    fn new() -> Self {
+    /// Returns `None` without Python, in which the fake Ansible is written.
+    fn new() -> Option<Self> {
+        if !testkit::requires("python3") {
+            return None;
+        }
         let hosts = Self { home: TestHome::new() };
         std::fs::create_dir(hosts.bin_dir()).expect("made");
         for (name, text) in [("ssh", SSH), ("ansible-playbook", ANSIBLE)] {
@@ -45,7 +49,7 @@ impl FakeHosts {
             zones.collect::<String>()
         );
         std::fs::write(hosts.home.path().join("cluster.yaml"), text).expect("written");
-        hosts
+        Some(hosts)
     }
 
     fn bin_dir(&self) -> PathBuf {
@@ -91,7 +95,7 @@ impl Drop for FakeHosts {
 
 #[test]
 fn hosts_cluster_is_created_operated_and_deleted() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     let plan = hosts.exits(10, "cluster plan -f cluster.yaml");
     assert!(plan.contains("CHANGES  prod: 3 of 3 hosts; then the ring is formed"), "{plan}");
     let up = hosts.json(0, "cluster up -f cluster.yaml --timeout 5m");
@@ -123,7 +127,7 @@ fn hosts_cluster_is_created_operated_and_deleted() {
 
 #[test]
 fn reinstalled_hosts_get_an_empty_cluster_only_on_request() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     hosts.exits(0, "cluster up -f cluster.yaml --timeout 5m");
     hosts.exits(0, "kv put hello world");
     hosts.exits(0, "backup saved/");
@@ -143,7 +147,7 @@ fn reinstalled_hosts_get_an_empty_cluster_only_on_request() {
 
 #[test]
 fn nodes_are_rolled_with_new_certificates() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     hosts.exits(0, "cluster up -f cluster.yaml --timeout 5m");
     let read_certificates = |hosts: &FakeHosts| -> Vec<Value> {
         let certificates = hosts.json(0, "certs show");
@@ -163,7 +167,7 @@ fn nodes_are_rolled_with_new_certificates() {
 
 #[test]
 fn an_inventory_names_files_and_never_secrets() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     hosts.exits(0, "cluster up -f cluster.yaml --timeout 5m");
     let inventory = hosts.json(0, "inventory --list");
     assert_eq!(inventory["kvnode"]["hosts"], json!(["a1", "b1", "c1"]));
@@ -185,7 +189,7 @@ fn an_inventory_names_files_and_never_secrets() {
 
 #[test]
 fn a_host_of_another_cluster_is_left_alone() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     let node = hosts.bin_dir().join("nodes/127.0.2.1");
     std::fs::create_dir_all(&node).expect("made");
     for name in ["ca.pem", "certificate.pem", "program"] {
@@ -200,7 +204,7 @@ fn a_host_of_another_cluster_is_left_alone() {
 
 #[test]
 fn incompatible_binary_is_refused_before_upload() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     let check = |machine: &str, lines: &[&str], expected: &str| {
         std::fs::write(hosts.bin_dir().join("machine"), machine).expect("written");
         for line in lines {
@@ -216,7 +220,7 @@ fn incompatible_binary_is_refused_before_upload() {
 
 #[test]
 fn hosts_plan_warns_of_too_few_partitions() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     let path = hosts.home.path().join("cluster.yaml");
     let text = std::fs::read_to_string(&path).expect("read") + "replicas: 2\npartitions: 4\naccept_zone_outage: true\n";
     std::fs::write(path, text).expect("written");
@@ -226,7 +230,7 @@ fn hosts_plan_warns_of_too_few_partitions() {
 
 #[test]
 fn unmet_requirement_blocks_up_but_warning_does_not() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     let report = |text: &str| std::fs::write(hosts.bin_dir().join("inspection"), text).expect("written");
     report("warning=Plan 9 is not tested\n");
     let plan = hosts.exits(10, "cluster plan -f cluster.yaml");
@@ -241,7 +245,7 @@ fn unmet_requirement_blocks_up_but_warning_does_not() {
 
 #[test]
 fn plan_warns_that_own_ports_does_not_cover_a_prometheus_host() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     let path = hosts.home.path().join("cluster.yaml");
     let text = std::fs::read_to_string(&path).expect("read") + "monitoring_cidrs: [127.0.9.1/32]\n";
     for (scope, warns) in [("own-ports", true), ("host", false)] {

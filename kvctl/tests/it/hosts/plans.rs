@@ -80,7 +80,7 @@ impl PlannedCluster for HostsCluster {
     }
 
     fn start(spec: &str) -> Option<Self> {
-        let cluster = Self { hosts: FakeHosts::new(), ports: free_ports() };
+        let cluster = Self { hosts: FakeHosts::new()?, ports: free_ports() };
         cluster.write_spec(spec);
         cluster.run("cluster up -f cluster.yaml").exits(0);
         Some(cluster)

@@ -13,6 +13,9 @@ const PLAYBOOKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../playbooks");
 
 #[test]
 fn ring_script_passes_its_tests() {
+    if !testkit::requires("python3") {
+        return;
+    }
     let mut python = Command::new("python3");
     python.args(["-B", "tests/test_ring.py"]).current_dir(PLAYBOOKS).env("PYTHONPATH", "roles/kvnode/files");
     let output = python.output().expect("Python runs");
@@ -21,7 +24,7 @@ fn ring_script_passes_its_tests() {
 
 #[test]
 fn silent_nodes_count_as_members_unless_the_ring_says_otherwise() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     hosts.exits(0, "cluster up -f cluster.yaml --timeout 5m");
     let port = hosts.json(0, "inventory --host a1")["kvstore_api_port"].take();
     let read = |name| fs::read_to_string(hosts.home.path().join("state/.hosts/prod").join(name)).expect("read");

@@ -21,7 +21,7 @@ fn create(markers: &[PathBuf]) {
 
 #[test]
 fn unmounted_volume_is_neither_lost_nor_deleted() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     let unmounted = on_each_host(&hosts, "unmounted");
     let detached = on_each_host(&hosts, "detached");
     hosts.exits(0, "cluster up -f cluster.yaml --timeout 5m");
@@ -56,7 +56,7 @@ fn unmounted_volume_is_neither_lost_nor_deleted() {
 
 #[test]
 fn shrink_reports_data_that_it_could_not_delete() {
-    let hosts = FakeHosts::new();
+    let Some(hosts) = FakeHosts::new() else { return };
     let three = fs::read_to_string(hosts.home.path().join("cluster.yaml")).expect("written before");
     let four = three.replace("[127.0.1.1]", "[127.0.1.1, 127.0.1.2]");
     fs::write(hosts.home.path().join("four.yaml"), four).expect("written");
