@@ -162,6 +162,9 @@ fn recover_deleted_state(local: &LocalTestCluster, workspace: &Workspace<'_>) {
 
 #[test]
 fn restore_brings_back_a_deleted_state_and_moves_no_lock() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let local = LocalTestCluster::started();
     let token = local.credentials().2;
     let send = |line: &str, body: &str| request(&local, &token, line, body.as_bytes());

@@ -253,6 +253,9 @@ fn manual_moves_to_a_cluster_with_more_replicas_and_refreshes_dev() {
 
 #[test]
 fn terraform_state_arrives_with_its_history_but_not_its_lock() {
+    if !testkit::requires("curl") {
+        return;
+    }
     let stage = LocalTestCluster::beside_the_default_cluster();
     let token = stage.credentials().2;
     let send = |line: &str, body: &str| request(&stage, &token, line, body.as_bytes());
