@@ -73,3 +73,22 @@ fn late_delete_of_a_batch_does_not_remove_a_key_that_a_client_has_seen() {
     };
     assert_eq!([None, Some(Safeguard::SettleWrites)].map(is_removed_late), [false, true]);
 }
+
+#[test]
+fn keys_of_a_batch_that_fails_as_a_whole_are_reported_and_stay_once_they_were_read() {
+    for fault in [WriteFault::Refused, WriteFault::Late] {
+        let store = FakeStore::default();
+        let proxy = proxy_with_plain_keys(&store, None);
+        let unclaimed = keys_to_delete(&proxy).unclaimed;
+        let names = Vec::from_iter((0..PLAIN_KEYS).map(|number| format!("k/{number:02}")));
+        store.world().write_faults.extend(names.iter().map(|_| fault));
+
+        let remaining = run(proxy.engine.delete_unclaimed(&proxy.store, &unclaimed)).unwrap();
+        assert_eq!(remaining, Vec::from_iter(names.iter().map(String::as_bytes)));
+
+        let all_exist = || names.iter().all(|name| proxy.get(name).unwrap().keys.len() == 1);
+        assert!(all_exist());
+        store.world().deliver_late_writes();
+        assert!(all_exist());
+    }
+}
