@@ -1,7 +1,8 @@
 //! A sorted map from key and partition to version that takes about 30 bytes for an entry with a typical key.
 //!
 //! Entries are packed into blocks of about a KiB, and each stores only the bytes in which its key differs from the one
-//! before it. A change rewrites one block. The layout exists only in memory:
+//! before it. A change rewrites one block, unless a new version fits into the place of the old one. The layout exists
+//! only in memory:
 //!
 //! ```text
 //! flags and shared length 2 | suffix length 2 | suffix | partition 2 | time 8 | writer 8 | rmw 4? | expires_at 8?
@@ -10,7 +11,7 @@
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound::{Included, Unbounded};
 
-use bytes::BufMut as _;
+use bytes::BufMut;
 use protocol::id::PartitionId;
 use protocol::record::Version;
 use protocol::stamp::Stamp;
@@ -85,15 +86,20 @@ impl PackedMap {
         let covering_block = self.blocks.range_mut::<[u8], _>((Unbounded, Included(key))).next_back();
         let Some((bound, block)) = covering_block else {
             // No block covers the key, so a new one gets the lowest possible bound.
-            if let Some((block, _)) = rewrite_block(&[], index_key, version) {
+            if let Some((block, _)) = rewrite_block(&[], Place::default(), index_key, version) {
                 self.entries += 1;
                 self.add_block(Box::default(), block);
             }
             return false;
         };
 
+        let place = find_place(block, index_key);
+        if version.is_some_and(|version| overwrite_entry(&mut block[place.offset..], index_key, version)) {
+            return true;
+        }
+
         // There is no new block if the entry to remove does not exist.
-        let Some((rewritten, existed)) = rewrite_block(block, index_key, version) else { return false };
+        let Some((rewritten, existed)) = rewrite_block(block, place, index_key, version) else { return false };
         if existed {
             self.entries -= 1;
         }
@@ -184,17 +190,33 @@ impl<'a> BlockReader<'a> {
             self.current = None;
             return;
         }
-        let rest = &mut self.rest;
-        let flags_and_length = u16::from_be_bytes(take(rest));
-        let suffix_len = usize::from(u16::from_be_bytes(take(rest)));
-        let shared_len = usize::from(flags_and_length & LENGTH_MASK);
+        let PackedEntry { shared_len, suffix, partition, version } = take_entry(&mut self.rest);
         self.key.truncate(shared_len);
-        self.key.extend_from_slice(&rest[..suffix_len]);
-        *rest = &rest[suffix_len..];
-
-        let partition = PartitionId(u16::from_be_bytes(take(rest)));
-        self.current = Some((partition, take_version(rest, flags_and_length)));
+        self.key.extend_from_slice(suffix);
+        self.current = Some((partition, version));
     }
+}
+
+/// An entry as a block stores it.
+struct PackedEntry<'a> {
+    /// The length of the prefix that the key shares with the one before it.
+    shared_len: usize,
+    suffix: &'a [u8],
+    partition: PartitionId,
+    version: Version,
+}
+
+/// Decodes the entry at the start of `rest`, and moves past it.
+#[inline(always)]
+fn take_entry<'a>(rest: &mut &'a [u8]) -> PackedEntry<'a> {
+    let flags_and_length = u16::from_be_bytes(take(rest));
+    let suffix_len = usize::from(u16::from_be_bytes(take(rest)));
+    let (suffix, after_suffix) = rest.split_at(suffix_len);
+    *rest = after_suffix;
+
+    let partition = PartitionId(u16::from_be_bytes(take(rest)));
+    let version = take_version(rest, flags_and_length);
+    PackedEntry { shared_len: usize::from(flags_and_length & LENGTH_MASK), suffix, partition, version }
 }
 
 /// Removes the first bytes of `rest`. The methods of `bytes::Buf` are not inlined, and took a sixth of a count's time.
@@ -206,6 +228,7 @@ fn take<const N: usize>(rest: &mut &[u8]) -> [u8; N] {
 }
 
 /// Decodes the version at the start of `rest`, and moves past it. `flags` marks which optional fields are stored.
+#[inline(always)]
 fn take_version(rest: &mut &[u8], flags: u16) -> Version {
     let time = u64::from_be_bytes(take(rest));
     let writer = u64::from_be_bytes(take(rest));
@@ -215,7 +238,7 @@ fn take_version(rest: &mut &[u8], flags: u16) -> Version {
 }
 
 /// Appends an entry whose key starts with `shared` bytes of the one before it.
-fn put_entry(out: &mut Vec<u8>, shared: usize, (key, partition): IndexKey<'_>, version: Version) {
+fn put_entry(out: &mut impl BufMut, shared: usize, (key, partition): IndexKey<'_>, version: Version) {
     let Version { stamp, is_value, expires_at } = version;
     // Keys are far shorter than `LENGTH_MASK`, so a length always fits and leaves the top bits to the flags.
     let length = |bytes: usize| u16::try_from(bytes).unwrap_or(LENGTH_MASK);
@@ -224,7 +247,7 @@ fn put_entry(out: &mut Vec<u8>, shared: usize, (key, partition): IndexKey<'_>, v
 
     out.put_u16(flags | length(shared));
     out.put_u16(length(key.len() - shared));
-    out.extend_from_slice(&key[shared..]);
+    out.put_slice(&key[shared..]);
     out.put_u16(partition.0);
     out.put_u64(stamp.time);
     out.put_u64(stamp.writer);
@@ -240,11 +263,65 @@ fn common_prefix_len(first: &[u8], second: &[u8]) -> usize {
     first.iter().zip(second).take_while(|(first, second)| first == second).count()
 }
 
+/// Where an entry is in a block, or would be.
+#[derive(Clone, Copy, Default)]
+struct Place {
+    offset: usize,
+    /// The length of the prefix that the key shares with the one before that place.
+    shared_len: usize,
+}
+
+/// Finds the first entry at or after `target`. Every write searches a block, so this decodes no keys.
+fn find_place(block: &[u8], (key, partition): IndexKey<'_>) -> Place {
+    let mut place = Place::default();
+    let mut rest = block;
+    while !rest.is_empty() {
+        let entry = take_entry(&mut rest);
+        // An entry that shares more with its predecessor than the target does sorts before the target too.
+        if entry.shared_len <= place.shared_len {
+            let key_suffix = &key[entry.shared_len..];
+            let common_len = common_prefix_len(entry.suffix, key_suffix);
+            if (entry.suffix.get(common_len), entry.partition) >= (key_suffix.get(common_len), partition) {
+                break;
+            }
+            place.shared_len = entry.shared_len + common_len;
+        }
+        place.offset = block.len() - rest.len();
+    }
+    place
+}
+
+/// Replaces the first of `entries`, which [`find_place`] has found, if it is the target and the new version has the same
+/// size. Returns whether it did.
+fn overwrite_entry(mut entries: &mut [u8], index_key @ (key, partition): IndexKey<'_>, version: Version) -> bool {
+    if entries.is_empty() {
+        return false;
+    }
+    let old = take_entry(&mut &*entries);
+    let optional_fields = |version: Version| (version.stamp.rmw != 0, version.expires_at.is_some());
+    let is_target = old.suffix == &key[old.shared_len..] && old.partition == partition;
+    if !is_target || optional_fields(old.version) != optional_fields(version) {
+        return false;
+    }
+
+    let shared_len = old.shared_len;
+    put_entry(&mut entries, shared_len, index_key, version);
+    true
+}
+
 /// The block with one entry set or removed, and whether it had that entry; none if there is nothing to remove.
-fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>) -> Option<(Box<[u8]>, bool)> {
+fn rewrite_block(
+    block: &[u8],
+    place: Place,
+    index_key: IndexKey<'_>,
+    version: Option<Version>,
+) -> Option<(Box<[u8]>, bool)> {
     let (target_key, _) = index_key;
-    let mut reader = BlockReader::new(block);
-    let (unchanged_len, target_prefix_len) = skip_entries_before(&mut reader, index_key);
+    let (unchanged, rest) = block.split_at(place.offset);
+    // The entry at the place shares no more with its predecessor than the target does, so the target has that prefix.
+    let mut reader = BlockReader::new(rest);
+    reader.key.extend_from_slice(&target_key[..place.shared_len]);
+    reader.advance();
 
     let existed = reader.entry().is_some_and(|(found, _)| found == index_key);
     if existed {
@@ -253,7 +330,7 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
 
     let mut reencoded = Vec::with_capacity(TWO_ENTRIES_BYTES);
     match version {
-        Some(version) => put_entry(&mut reencoded, target_prefix_len, index_key, version),
+        Some(version) => put_entry(&mut reencoded, place.shared_len, index_key, version),
         None if existed => {}
         None => return None,
     }
@@ -263,29 +340,12 @@ fn rewrite_block(block: &[u8], index_key: IndexKey<'_>, version: Option<Version>
         let shared_with_target = common_prefix_len(target_key, next.0);
         // After a removal, the target's two neighbours share only the prefix that both shared with the target.
         let next_prefix_len =
-            if version.is_some() { shared_with_target } else { shared_with_target.min(target_prefix_len) };
+            if version.is_some() { shared_with_target } else { shared_with_target.min(place.shared_len) };
         put_entry(&mut reencoded, next_prefix_len, next, next_version);
     }
 
-    let rewritten = [&block[..unchanged_len], &reencoded[..], reader.rest].concat();
+    let rewritten = [unchanged, &reencoded[..], reader.rest].concat();
     Some((rewritten.into(), existed))
-}
-
-/// Moves a new reader to the first entry at or after `target`. Returns the bytes that the skipped entries take, and
-/// the length of the key prefix that the last of them shares with `target`.
-fn skip_entries_before(reader: &mut BlockReader<'_>, target: IndexKey<'_>) -> (usize, usize) {
-    let (target_key, _) = target;
-    let block_len = reader.rest.len();
-    let mut skipped_bytes = 0;
-    let mut shared_len = 0;
-    reader.advance();
-    while reader.entry().is_some_and(|(found, _)| found < target) {
-        skipped_bytes = block_len - reader.rest.len();
-        // The prefix shared with the target key only grows as the scan approaches it.
-        shared_len += common_prefix_len(&reader.key[shared_len..], &target_key[shared_len..]);
-        reader.advance();
-    }
-    (skipped_bytes, shared_len)
 }
 
 struct SplitBlock {
