@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use kvctl::bench::connection::LoadTarget;
 
-use super::load::BackgroundLoad;
+use super::load::{BackgroundLoad, LoadResults};
 use super::local::LocalTestCluster;
 
 /// The number of clients in the rolling restart guarantee.
@@ -44,6 +44,15 @@ fn assert_healthy_or_stalling(local: &LocalTestCluster) {
     let findings: Vec<&str> = status.stdout.lines().filter(|line| line.starts_with('✘')).collect();
     let only_stalls = !findings.is_empty() && findings.iter().all(|line| line.contains(" stalls repeatedly"));
     assert!(status.exit == 0 || (status.exit == 10 && only_stalls), "kvctl cluster status: {status}");
+}
+
+/// Stops the load and checks its history. The cluster must then become healthy, so no stall is excused for good.
+#[track_caller]
+fn finish_load(local: &LocalTestCluster, load: BackgroundLoad) -> LoadResults {
+    let seen = load.finish();
+    seen.assert_linearizable();
+    testkit::wait::within(STALLS_FORGOTTEN, "healthy without the load", || local.run("cluster status").exit == 0);
+    seen
 }
 
 /// Like [`run_roll`], but also asserts that no request failed.
@@ -114,8 +123,7 @@ fn current_binary() -> PathBuf {
 fn upgrade_by_zone_fails_no_request() {
     let (local, load) = start_cluster_under_load();
     upgrade_without_failures(&local, &load, &current_binary());
-    load.finish().assert_linearizable();
-    testkit::wait::within(STALLS_FORGOTTEN, "healthy without the load", || local.run("cluster status").exit == 0);
+    finish_load(&local, load);
 }
 
 #[test]
@@ -125,9 +133,7 @@ fn rolling_restart_fails_no_request_and_keeps_latency() {
     let first = roll_without_failures(&local, &load, "rolling-restart");
     roll_without_failures(&local, &load, "rolling-restart --max-unavailable zone --dwell 1s");
 
-    let seen = load.finish();
-    seen.assert_linearizable();
-    seen.assert_no_slower(first);
+    finish_load(&local, load).assert_no_slower(first);
 }
 
 /// Commands that a released kvctl runs against today's nodes, each with a part of its output.
@@ -186,7 +192,7 @@ fn cluster_of_the_previous_release_upgrades_and_keeps_serving_its_kvctl() {
     for binary in [&current_binary(), &previous, &current_binary()] {
         upgrade_without_failures(&local, &load, binary);
     }
-    load.finish().assert_linearizable();
+    finish_load(&local, load);
 
     assert_released_commands_work(&local, &kvctl);
 }
