@@ -155,6 +155,8 @@ def follow(source: Source, target: Kvstore) -> tuple[float, float]:
             memory = peak_mib(follower.pid)
         finally:
             follower.terminate()
+        # A follower that has fallen behind makes a pass, which explains a long lag.
+        print(follower.stdout.read(), end="")
     lags = sorted(arrived[key] - acknowledged for share in shares for key, acknowledged in share.items())
     return 1000 * lags[len(lags) * 99 // 100], memory
 
