@@ -271,7 +271,7 @@ struct Place {
     shared_len: usize,
 }
 
-/// Finds the first entry at or after `target`. Every write searches a block, so this decodes no keys.
+/// Finds the first entry at or after the target. Every write searches a block, so this decodes no keys.
 fn find_place(block: &[u8], (key, partition): IndexKey<'_>) -> Place {
     let mut place = Place::default();
     let mut rest = block;
